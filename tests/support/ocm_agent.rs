@@ -24,17 +24,29 @@ struct State {
     hub: Rest,
     spoke: Rest,
     works: String,
+    /// Whether its reports never reach the hub.
+    is_mute: bool,
     /// By the name of a work, the generation that is applied, and for each path whether the work owns it.
     applied: BTreeMap<String, (Value, BTreeMap<String, bool>)>,
 }
 
 impl OcmAgent {
     pub(crate) fn start(hub: Rest, cluster: &str, spoke: Rest) -> Self {
+        Self::run(hub, cluster, spoke, false)
+    }
+
+    /// Starts one whose reports are lost. It labels the objects that it has seen with `seen`.
+    pub(crate) fn start_mute(hub: Rest, cluster: &str, spoke: Rest) -> Self {
+        Self::run(hub, cluster, spoke, true)
+    }
+
+    fn run(hub: Rest, cluster: &str, spoke: Rest, is_mute: bool) -> Self {
         let api = "/apis/work.open-cluster-management.io/v1";
         let mut state = State {
             hub,
             spoke,
             works: format!("{api}/namespaces/{cluster}/manifestworks"),
+            is_mute,
             applied: BTreeMap::new(),
         };
         Self(tokio::spawn(async move {
@@ -112,11 +124,12 @@ fn is_owned(spec: &Value, meta: &Value) -> bool {
     }
 }
 
-/// Returns whether muster's agent has made the record of a work an owner of an object.
-fn is_inherited(work: &Value, live: &Value) -> bool {
-    let suffix = format!("-{}", text(&work["metadata"], "name"));
+/// Says for each record that muster's agent has made an owner of an object whether it is that of a work.
+fn records<'a>(work: &str, live: &'a Value) -> impl Iterator<Item = bool> + use<'a> {
+    let suffix = format!("-{work}");
     items(&live["metadata"]["ownerReferences"])
-        .any(|it| it["kind"] == "AppliedManifestWork" && text(it, "name").ends_with(&suffix))
+        .filter(|it| it["kind"] == "AppliedManifestWork")
+        .map(move |it| text(it, "name").ends_with(&suffix))
 }
 
 fn condition(kind: &str, holds: bool, generation: &Value) -> Value {
@@ -176,11 +189,19 @@ impl State {
                 .iter()
                 .filter(|it| *it.1 && !objects.contains_key(it.0))
             {
-                if !self.has_other_owner(name, path) {
+                let live = self.spoke.get(path).await?.ok().unwrap_or_default();
+                if !self.has_other_owner(name, path) && records(name, &live).all(|is_own| is_own) {
                     self.spoke.delete(path).await?;
                 }
             }
             match status {
+                Some(_) if self.is_mute => {
+                    let seen = json!({"metadata": {"labels": {"seen": "true"}}});
+                    for path in objects.keys() {
+                        self.spoke.merge_patch(path, &seen).await?.ok()?;
+                    }
+                    Value::Null
+                }
                 Some(status) => self
                     .hub
                     .merge_patch(&format!("{path}/status"), &status)
@@ -244,7 +265,8 @@ impl State {
             let exists = live.code == 200;
             let live = live.ok().unwrap_or_default();
             let owned = before.get(&path).copied();
-            let owns = owns.or(owned).unwrap_or_else(|| is_inherited(work, &live));
+            let is_inherited = || records(text(&work["metadata"], "name"), &live).any(|it| it);
+            let owns = owns.or(owned).unwrap_or_else(is_inherited);
             objects.insert(path, owns);
             let values = feedback(spec, &meta, &live);
             all = [all[0] && is_applied, all[1] && exists];

@@ -76,9 +76,6 @@ pub(super) enum WriteError {
         "the agent would overwrite any object with the name of a manifest, and does not say which exist"
     )]
     Unsurveyed,
-    /// OCM's agent has taken the place of muster's, and the work may still own its data.
-    #[error("OCM's agent has yet to let go of the data, which it would delete with the work")]
-    DataNotReleased,
     /// A work of that name exists without this set's label.
     #[error("ManifestWork {0} exists and does not belong to this replica set")]
     WorkNotOwned(String),

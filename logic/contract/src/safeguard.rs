@@ -112,24 +112,6 @@ pub fn drop_leftovers(conditions: &mut Vec<Condition>) {
     }
 }
 
-/// Returns whether another agent has taken a protected work from muster's.
-pub fn has_switched_back(labels: &BTreeMap<String, String>, conditions: &[Condition]) -> bool {
-    was_ignored(labels, conditions) && EXTENSIONS.find(conditions).is_some()
-}
-
-/// Returns whether another agent has taken a work from muster's, and has yet to act on its orphaning rules.
-pub fn awaits_orphaning(
-    safeguard: Option<Safeguard>,
-    labels: &BTreeMap<String, String>,
-    conditions: &[Condition],
-    generation: i64,
-) -> bool {
-    let applied = find(conditions, WORK_APPLIED).and_then(|it| it.observed_generation);
-    has_switched_back(labels, conditions)
-        && (safeguard == Some(Safeguard::ReadOnly)
-            || has_own_report(conditions) && applied != Some(generation))
-}
-
 /// The kinds that a rule names for certain, even before a status has the object: group, resource and kind.
 const KNOWN_KINDS: [(&str, &str, &str); 6] = [
     ("", "namespaces", "Namespace"),

@@ -31,4 +31,3 @@ pub mod scaling;
 pub mod schema_loss;
 pub mod stand_ins;
 pub mod survey;
-pub mod switch_back;

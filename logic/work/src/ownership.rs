@@ -13,6 +13,8 @@ const OWNER_KIND: &str = "AppliedManifestWork";
 
 /// The Namespace that is the second owner of objects. Kubernetes never deletes it.
 pub const ANCHOR_NAMESPACE: &str = "kube-system";
+/// The `AppliedManifestWork` that is a third owner of data. It is the record of no work.
+pub const GUARD_NAME: &str = "muster-data";
 
 /// The `AppliedManifestWork` of a work, as the owner of its objects.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,6 +28,11 @@ pub struct Owner {
     /// No finalizer stops the garbage collector from deleting the dependents of a record that is
     /// deleted in the foreground. Only another owner does.
     pub anchor: Option<String>,
+    /// The UID of [`GUARD_NAME`], if an object with the anchor gets that as well.
+    ///
+    /// OCM's agent, should it take this one's place, deletes whatever a record alone owns. It counts
+    /// only owners of that kind, and reads orphaning rules only when it writes an object.
+    pub guard: Option<String>,
 }
 
 /// The desired change to an object's owner reference.
@@ -65,8 +72,8 @@ impl OwnerChange {
     /// Returns the object's references after the change, or `None` if they are unchanged.
     ///
     /// References match by kind, API group and name. A recreated `AppliedManifestWork` has a new
-    /// UID, so its old reference is replaced. The anchor comes with a record's reference, and goes
-    /// with the last one.
+    /// UID, so its old reference is replaced. The anchors come with a record's reference, and go
+    /// with the last one. An object that lacks the guard gets both.
     pub fn merge(&self, references: &[OwnerReference]) -> Option<Vec<OwnerReference>> {
         let (Self::Own(owner) | Self::Disown(owner)) = self;
         let desired = owner.reference();
@@ -75,9 +82,10 @@ impl OwnerChange {
                 && existing.name == desired.name
                 && group(&existing.api_version) == WORK_GROUP_NAME
         });
-        let mut merged = references.to_vec();
+        let (mut merged, guard) = (references.to_vec(), owner.guard_reference());
+        let is_guarded = guard.iter().all(|it| references.contains(it));
         match (self, position) {
-            (Self::Own(_), Some(index)) if merged[index] == desired => return None,
+            (Self::Own(_), Some(index)) if merged[index] == desired && is_guarded => return None,
             (Self::Own(_), Some(index)) => merged[index] = desired,
             (Self::Own(_), None) => merged.push(desired),
             (Self::Disown(_), Some(index)) => {
@@ -87,8 +95,13 @@ impl OwnerChange {
         }
         if !merged.iter().any(is_record) {
             merged.retain(|it| !is_anchor(it));
-        } else if matches!(self, Self::Own(_)) && !merged.iter().any(is_anchor) {
-            merged.extend(owner.anchor_reference());
+        } else if matches!(self, Self::Own(_)) {
+            if !merged.iter().any(is_anchor) {
+                merged.extend(owner.anchor_reference());
+            }
+            // A survey reads the first owner of that kind, so the guard goes last.
+            merged.retain(|it| guard.is_none() || !is_guard(it));
+            merged.extend(guard);
         }
         Some(merged)
     }
@@ -123,18 +136,43 @@ impl Owner {
             ..OwnerReference::default()
         })
     }
+
+    /// Without the anchor, an object would go when someone deletes the guard.
+    fn guard_reference(&self) -> Option<OwnerReference> {
+        Some(OwnerReference {
+            name: GUARD_NAME.into(),
+            uid: self.guard.clone().filter(|_| self.anchor.is_some())?,
+            ..self.reference()
+        })
+    }
+
+    /// Returns the references of a new object.
+    pub(crate) fn references(&self) -> impl Iterator<Item = OwnerReference> {
+        let own = Some(self.reference());
+        let all = [own, self.anchor_reference(), self.guard_reference()];
+        all.into_iter().flatten()
+    }
+}
+
+fn is_of_owner_kind(reference: &OwnerReference) -> bool {
+    reference.kind == OWNER_KIND && group(&reference.api_version) == WORK_GROUP_NAME
+}
+
+fn is_guard(reference: &OwnerReference) -> bool {
+    is_of_owner_kind(reference) && reference.name == GUARD_NAME
 }
 
 /// Returns whether a reference is to the record of a work.
 pub fn is_record(reference: &OwnerReference) -> bool {
-    reference.kind == OWNER_KIND && group(&reference.api_version) == WORK_GROUP_NAME
+    is_of_owner_kind(reference) && !is_guard(reference)
 }
 
-/// Returns whether a reference is to [`ANCHOR_NAMESPACE`].
+/// Returns whether a reference is to [`ANCHOR_NAMESPACE`] or to the guard.
 pub fn is_anchor(reference: &OwnerReference) -> bool {
-    reference.api_version == "v1"
-        && reference.kind == "Namespace"
-        && reference.name == ANCHOR_NAMESPACE
+    is_guard(reference)
+        || reference.api_version == "v1"
+            && reference.kind == "Namespace"
+            && reference.name == ANCHOR_NAMESPACE
 }
 
 fn group(api_version: &str) -> &str {
@@ -227,16 +265,6 @@ pub fn owned_by_the_work(option: Option<&DeleteOption>, object: ObjectId<'_>) ->
     !Orphans::new(option).contains(object)
 }
 
-/// Keeps OCM's agent from deleting an object, should that agent take this one's place.
-///
-/// That agent deletes what a record lists, and reads orphaning rules only when it applies. It passes
-/// over an entry with another UID. muster's agent does not compare the UID of an object with the anchor.
-pub fn shield(entry: &mut AppliedManifestResourceMeta, live: &Value) {
-    if references_of(live).iter().any(is_anchor) {
-        entry.uid.insert_str(0, "protected-");
-    }
-}
-
 /// Returns the recorded objects that are no longer part of the work. Version and UID are ignored,
 /// because an object may be served in another version or have been recreated.
 pub fn untracked(
@@ -276,7 +304,7 @@ mod tests {
         Owner {
             name: name.into(),
             uid: uid.into(),
-            anchor: None,
+            ..Owner::default()
         }
     }
 
@@ -306,6 +334,26 @@ mod tests {
             own.merge(from_ref(&foreign)),
             Some(vec![foreign, mine.reference()])
         );
+    }
+
+    #[test]
+    fn the_guard_comes_last_replaces_an_earlier_one_and_never_comes_alone() {
+        let guarded = |name, guard: &str| Owner {
+            anchor: Some("k".into()),
+            guard: Some(guard.into()),
+            ..owner(name, name)
+        };
+        let own = |owner: &Owner, before: &[_]| OwnerChange::Own(owner.clone()).merge(before);
+        let (a, b) = (guarded("a", "old"), guarded("b", "new"));
+        let one = own(&a, &[a.reference()]).unwrap();
+        assert_eq!(one, a.references().collect::<Vec<_>>());
+        assert_eq!(own(&a, &one), None);
+        let two = own(&b, &one).unwrap();
+        let uids: Vec<_> = two.iter().map(|it| &*it.uid).collect();
+        assert_eq!(uids, ["a", "k", "b", "new"]);
+        assert_eq!(OwnerChange::Disown(a).merge(&one), Some(Vec::new()));
+        let unanchored = Owner { anchor: None, ..b };
+        assert_eq!(own(&unanchored, &[]), Some(vec![unanchored.reference()]));
     }
 
     #[test]

@@ -46,14 +46,14 @@ pub fn annotations(works: &[Lineage], at: Timestamp) -> BTreeMap<String, String>
     works.iter().map(note).collect()
 }
 
-/// Returns a new record with these annotations.
-pub fn record(annotations: BTreeMap<String, String>) -> AppliedManifestWork {
+/// Returns a new record that is of no work.
+pub fn record(name: &str, annotations: BTreeMap<String, String>) -> AppliedManifestWork {
     let spec = AppliedManifestWorkSpec {
-        hub_hash: RECORD_NAME.to_owned(),
-        agent_id: RECORD_NAME.to_owned(),
-        manifest_work_name: RECORD_NAME.to_owned(),
+        hub_hash: name.to_owned(),
+        agent_id: name.to_owned(),
+        manifest_work_name: name.to_owned(),
     };
-    let mut record = AppliedManifestWork::new(RECORD_NAME, spec);
+    let mut record = AppliedManifestWork::new(name, spec);
     // The label marks the records that are of no work.
     record.metadata.labels = Some([(KEPT_KEY.to_owned(), "false".to_owned())].into());
     record.metadata.annotations = Some(annotations);
@@ -89,7 +89,7 @@ mod tests {
     fn the_oldest_removed_works_are_forgotten_first() {
         let (mut all, mut at) = (BTreeMap::new(), Timestamp::UNIX_EPOCH);
         for number in (0..=MAX_WORKS).rev() {
-            assert_eq!(trim(&record(all.clone())), None);
+            assert_eq!(trim(&record(RECORD_NAME, all.clone())), None);
             let work = Lineage {
                 uid: number.to_string(),
                 ..Lineage::default()
@@ -97,9 +97,9 @@ mod tests {
             at += jiff::SignedDuration::from_secs(1);
             all.extend(annotations(&[work], at));
         }
-        let patch = trim(&record(all.clone())).unwrap();
+        let patch = trim(&record(RECORD_NAME, all.clone())).unwrap();
         all.retain(|key, _| patch.get(key).is_none());
-        let left = read(&record(all));
+        let left = read(&record(RECORD_NAME, all));
         assert_eq!(left.len(), WORKS_AFTER_TRIM);
         assert_eq!(left.last().unwrap().uid, "0");
     }

@@ -52,7 +52,7 @@ fn resources(manifest: &Value, all: &[&Value]) -> BTreeSet<String> {
 }
 
 /// Returns whether the object of a manifest may be data, or asks to be kept.
-pub(crate) fn must_stay(manifest: &Value) -> bool {
+pub fn must_stay(manifest: &Value) -> bool {
     let Gvk { group, kind, .. } = Gvk::of(manifest);
     matches!(
         (group, kind),

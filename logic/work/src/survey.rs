@@ -178,8 +178,8 @@ pub struct Existing {
     pub key: String,
     /// Whether it comes from something else than a work.
     pub is_foreign: bool,
-    /// The name of the AppliedManifestWork that owns it, which ends with the name of its work.
-    pub record: Option<String>,
+    /// The names of the AppliedManifestWorks that own it. Each ends with the name of its work.
+    pub records: Vec<String>,
 }
 
 /// Returns the objects that exist, once the agent has looked.
@@ -196,14 +196,17 @@ pub fn existing(status: &ManifestWorkStatus) -> Option<Vec<Existing>> {
         find(&it.conditions, MANIFEST_AVAILABLE).is_some_and(|it| it.status == TRUE)
     };
     let all = entries.iter().filter(is_there).map(|it| {
-        let value = |name: &str| {
+        // With the gate RawFeedbackJsonString, several matches come as a list. Otherwise only the first.
+        let texts = |name: &str| -> Option<Vec<String>> {
             let mut values = it.status_feedback.values.iter();
-            values.find(|it| it.name == name)?.value.string.clone()
+            let value = &values.find(|it| it.name == name)?.value;
+            let list = || serde_json::from_str(value.json_raw.as_deref()?).ok();
+            value.string.clone().map(|it| vec![it]).or_else(list)
         };
         Existing {
             key: key_in_status(it),
-            is_foreign: !value(WRITER).is_some_and(|it| is_of_any_agent(&it)),
-            record: value(RECORD),
+            is_foreign: !texts(WRITER).is_some_and(|all| all.iter().any(|it| is_of_any_agent(it))),
+            records: texts(RECORD).unwrap_or_default(),
         }
     });
     Some(all.collect())

@@ -172,7 +172,7 @@ proptest! {
     #[test]
     fn one_write_is_enough_to_converge((manifest, live) in any_pair(), owned in any::<bool>()) {
         let parsed = ParsedManifest::parse(0, &manifest.to_string()).unwrap();
-        let owner = Owner { name: "hash-w".into(), uid: "1".into(), anchor: None };
+        let owner = Owner { name: "hash-w".into(), uid: "1".into(), ..Owner::default() };
         let owner = OwnerChange::new(owner, owned);
         // A Secret's `data` and `stringData` may conflict.
         let Ok(desired) = Desired::new(parsed, true) else { return Ok(()) };

@@ -37,6 +37,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_release_succeeds_after_a_switch_back,
         a_switch_back_brings_the_orphaning_rules_into_force,
         a_deletion_right_after_a_switch_back_keeps_data,
+        a_deletion_before_the_first_report_after_a_switch_back_keeps_data,
         a_release_is_judged_after_a_switch_there_and_back,
     ]
 }
@@ -432,6 +433,29 @@ async fn a_deletion_right_after_a_switch_back_keeps_data(servers: Arc<Servers>) 
 
     app.bed.kubectl("delete mwrs app", "").await?;
     app.live(&all[0]).disappears().await?;
+    for kept in &all[1..3] {
+        let live = app.live(kept).get().await?;
+        ensure!(live["metadata"]["deletionTimestamp"].is_null(), "{live}");
+    }
+    Ok(())
+}
+
+async fn a_deletion_before_the_first_report_after_a_switch_back_keeps_data(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let mut app = App::start(&servers).await?;
+    let data = annotated(claim("data"), "muster.dev/health", "ignore");
+    let all = [config_map("own", ""), data, secret("db", "one"), database()];
+    app.apply(WAIT, &all).await?;
+    app.bed.stop_agent(EDGE).await?;
+    let (hub, spoke) = (app.bed.hub_rest().await?, app.bed.cluster().rest());
+    let _agent = OcmAgent::start_mute(hub, EDGE, spoke.clone());
+    let is_seen = |it: &Value| it["metadata"]["labels"]["seen"].is_string();
+    app.live(&all[0]).is("be seen", is_seen).await?;
+
+    app.bed.kubectl("delete mwrs app", "").await?;
+    app.works("be gone", <[Value]>::is_empty).await?;
+    app.live(&all[0]).is_absent().await?;
     for kept in &all[1..3] {
         let live = app.live(kept).get().await?;
         ensure!(live["metadata"]["deletionTimestamp"].is_null(), "{live}");

@@ -27,9 +27,19 @@ pub(crate) struct Records {
     other_names: Mutex<BTreeMap<Arc<str>, String>>,
     /// The [works that were removed](muster_work::removed_works), as the watch has seen them.
     removed: Mutex<Vec<Lineage>>,
+    /// The UID of the [guard](Owner::guard).
+    guard: Mutex<Option<String>>,
 }
 
 impl Records {
+    pub(crate) fn guard(&self) -> Option<String> {
+        (self.guard.lock().unwrap_or_else(PoisonError::into_inner)).clone()
+    }
+
+    pub(crate) fn set_guard(&self, uid: Option<String>) {
+        *self.guard.lock().unwrap_or_else(PoisonError::into_inner) = uid;
+    }
+
     fn removed(&self) -> std::sync::MutexGuard<'_, Vec<Lineage>> {
         self.removed.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -88,6 +98,7 @@ impl Records {
     /// Clears the cache when the watch is interrupted.
     pub(crate) fn forget(&self) {
         self.lock().clear();
+        self.set_guard(None);
     }
 
     pub(crate) fn version(&self, name: &str) -> Option<u64> {

@@ -175,7 +175,7 @@ pub(crate) fn owner(record: &AppliedManifestWork) -> Owner {
     Owner {
         name: record.metadata.name.clone().unwrap_or_default(),
         uid: record.metadata.uid.clone().unwrap_or_default(),
-        anchor: None,
+        ..Owner::default()
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod applied_work;
 pub(crate) mod calls;
+pub(crate) mod guard;
 pub(crate) mod hub_works;
 pub(crate) mod inventory;
 pub(crate) mod kept;

@@ -21,7 +21,7 @@ pub(crate) async fn add(spoke: &Writer, works: &[Lineage]) -> Result<(), ApiErro
     let annotations = removed_works::annotations(works, Timestamp::now());
     let record = match annotate(spoke, json!(annotations)).await {
         Err(error) if error.is_not_found() => {
-            let new = removed_works::record(annotations.clone());
+            let new = removed_works::record(RECORD_NAME, annotations.clone());
             match spoke.create_record::<AppliedManifestWork>(&new).await {
                 Err(error) if error.is_already_exists() => {
                     annotate(spoke, json!(annotations)).await?

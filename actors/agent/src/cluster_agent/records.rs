@@ -15,6 +15,7 @@ use muster_api::work::AppliedManifestWork;
 use muster_contract::parts::split_name;
 use muster_runtime::supervision::{stop, tell, tell_past_limit};
 use muster_runtime::watching::{WatchEvent, watch};
+use muster_work::ownership::GUARD_NAME;
 use muster_work::removed_works;
 use muster_workclient::events::RECEIVED_LABEL;
 use tracing::warn;
@@ -38,6 +39,8 @@ struct Record {
     other_name: Option<String>,
     version: u64,
     received: Option<String>,
+    /// The UID, if it is the guard.
+    guard: Option<String>,
 }
 
 impl ClusterAgent {
@@ -66,7 +69,9 @@ impl ClusterAgent {
             } else if record.metadata.name.as_deref() == Some(removed_works::RECORD_NAME) {
                 env.records.set_removed(removed_works::read(&record));
             }
+            let is_guard = record.metadata.name.as_deref() == Some(GUARD_NAME);
             Record {
+                guard: is_guard.then(|| record.metadata.uid.clone()).flatten(),
                 other_name: other_name(&record, &env.cluster)
                     .filter(|_| record.spec.hub_hash == env.identity.hub_hash),
                 version: records::version_of(&record),
@@ -89,7 +94,11 @@ impl ClusterAgent {
             other_name,
             version,
             received,
+            guard,
         } = record;
+        if guard.is_some() {
+            self.env.records.set_guard(guard);
+        }
         if let Some(listed) = &mut self.book.listing {
             listed.insert(name.clone());
         }
@@ -264,6 +273,9 @@ impl StreamHandler<WatchEvent<Record>> for ClusterAgent {
                 ctx.notify(RecordsListed);
             }
             WatchEvent::Gone(record) => {
+                if record.guard.is_some() {
+                    self.env.records.set_guard(None);
+                }
                 self.env.records.set_other_name(&record.name, None);
                 self.record_gone(&record.name, ctx);
             }

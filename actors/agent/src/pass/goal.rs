@@ -11,7 +11,7 @@ use muster_contract::manifest::ParsedManifest;
 use muster_work::adoption;
 use muster_work::apply::runs::{self, Run, asks_for_recreation};
 use muster_work::apply::{Desired, Digest};
-use muster_work::keys::request;
+use muster_work::keys::{may_be_key, request};
 use muster_work::manifest_config::EffectiveConfig;
 use muster_work::ownership::OwnerChange;
 use muster_work::plan::goal::{Content, Disposal, Goal, KeyFacts, Past, Want};
@@ -19,8 +19,10 @@ use muster_work::plan::hook;
 use muster_work::plan::object::{Failure, ObjectPlan};
 use muster_work::plan::sequence::Role;
 use muster_work::protection::{holds_data, is_custom, is_definition, is_secret, keep_annotation};
+use muster_work::stand_ins::must_stay;
 
 use crate::apply_error::ApplyError;
+use crate::client::guard;
 use crate::client::spoke::Target;
 use crate::pass::memory::Repairs;
 use crate::pass::part::{Part, completes, is_complete};
@@ -89,6 +91,7 @@ pub(super) async fn plan<'a>(
     let is_orphan = pass.dry_run.is_some()
         || part.orphans.contains(id)
         || is_create_only && keep_annotation(manifest).is_some();
+    let may_have_to_stay = must_stay(manifest) || may_be_key(manifest);
     let version = completes(config.condition_rules).then(|| Digest::of(manifest));
     let key = key_facts(pass, subject, request(manifest).is_some());
     let mut history = past(pass, subject);
@@ -140,6 +143,9 @@ pub(super) async fn plan<'a>(
     let is_anchored = policy.set.is_some() || policy.is_on() || holds_data(id);
     if is_anchored && !is_orphan && !matches!(want, Want::Nothing) {
         owner.anchor = pass.env.spoke.anchor().await?;
+        if may_have_to_stay && policy.is_on() {
+            owner.guard = Box::pin(guard::uid(pass.env)).await?;
+        }
     }
     let guarded = guarded.filter(|_| matches!(want, Want::Content(_)));
     let goal = Goal {

@@ -2,7 +2,6 @@
 
 use muster_api::work::ManifestResourceMeta;
 use muster_informers::{Concern, ObjectRead, Stamp};
-use muster_work::ownership::shield;
 use serde_json::Value;
 
 use crate::client::calls::Lookup;
@@ -71,11 +70,7 @@ impl Live {
             Self::Found(live) => {
                 let mut holders = records.owners_of(live);
                 holders.extend(holders.is_empty().then_some(subject.part_at));
-                let mut entry = subject.target().entry(live);
-                if subject.part.orphans_of_others.contains((&entry).into()) {
-                    shield(&mut entry, live);
-                }
-                Tracked::Object(entry, holders)
+                Tracked::Object(subject.target().entry(live), holders)
             }
             Self::NotFound => Tracked::Absent,
             Self::Failed(_) => Tracked::Unresolved,

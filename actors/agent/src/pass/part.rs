@@ -64,8 +64,6 @@ pub(super) struct Part<'a> {
     pub(super) spec: &'a ManifestWorkSpec,
     pub(super) before: &'a ManifestWorkStatus,
     pub(super) orphans: Orphans<'a>,
-    /// The orphans for OCM's agent, which also follows the stand-ins.
-    pub(super) orphans_of_others: Orphans<'a>,
     /// The entries of that status by group, kind, namespace and name.
     known: HashMap<[&'a str; 4], &'a ManifestCondition>,
 }
@@ -83,7 +81,6 @@ impl<'a> Part<'a> {
                 spec,
                 before,
                 orphans: Orphans::read(spec.delete_option.as_ref(), member.work.has_hub_labels()),
-                orphans_of_others: Orphans::new(spec.delete_option.as_ref()),
                 known: entries
                     .map(|it| (object_of(&it.resource_meta), it))
                     .collect(),

@@ -38,7 +38,6 @@ mod successors;
 mod survey;
 mod sweep;
 mod work_annotations;
-mod work_deletion;
 mod work_requests;
 
 use actix::{

@@ -99,8 +99,7 @@ pub(super) async fn check(
         let moved = elsewhere(&works, key, owner).await?;
         // muster's agent also applies a work that OCM's would only read.
         let is_new = |it: &Existing| {
-            let record = it.record.as_deref().unwrap_or_default();
-            !moved.contains(&it.key) && !record.ends_with(&own_record)
+            !moved.contains(&it.key) && !it.records.iter().any(|it| it.ends_with(&own_record))
         };
         let found: Vec<_> = found.into_iter().filter(is_new).collect();
         let added = manifests.iter().copied();

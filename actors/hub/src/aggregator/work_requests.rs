@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use kube::Api;
-use kube::api::{Patch, PatchParams, PostParams, Request};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
@@ -29,7 +29,6 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::survey;
-use super::work_deletion::delete;
 use crate::views::{OwnedWork, WorkView};
 use crate::write_error::WriteError;
 
@@ -304,6 +303,29 @@ pub(super) async fn send(
             }
         }
         WorkRequest::Delete => delete(client, &key, order).await,
+    }
+}
+
+/// Gives a work its `order`, and deletes it.
+async fn delete(
+    client: kube::Client,
+    key: &WorkKey,
+    order: Option<serde_json::Value>,
+) -> Result<WriteOutcome, WriteError> {
+    let works: Api<RawManifestWork> = Api::namespaced(with_outlines(&client), &key.cluster);
+    let deleted = async {
+        if let Some(order) = order {
+            let (params, patch) = (PatchParams::default(), Patch::Merge(order));
+            works.patch(&key.name, &params, &patch).await?;
+        }
+        works.delete(&key.name, &DeleteParams::default()).await
+    };
+    match Box::pin(deleted).await {
+        Ok(left) => Ok(WriteOutcome::DeleteAccepted {
+            is_gone: left.is_right(),
+        }),
+        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -9,6 +9,7 @@ fn owner() -> OwnerChange {
         name: "hash-w".into(),
         uid: "owner-uid".into(),
         anchor: None,
+        guard: None,
     })
 }
 

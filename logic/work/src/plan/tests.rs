@@ -59,6 +59,7 @@ fn record(name: &str) -> Owner {
         name,
         uid,
         anchor: None,
+        guard: None,
     }
 }
 

@@ -43,6 +43,7 @@ fn owner(uid: &str) -> Owner {
         name: format!("hash-{uid}"),
         uid: uid.into(),
         anchor: None,
+        guard: None,
     }
 }
 

@@ -20,7 +20,7 @@ fn owner() -> OwnerChange {
     OwnerChange::Own(Owner {
         name: "hash-w".into(),
         uid: "owner-uid".into(),
-        anchor: None,
+        ..Owner::default()
     })
 }
 

@@ -84,7 +84,7 @@ fn owner_references_match_upstream() {
         let owner = Owner {
             name: text(record, "name").into(),
             uid: text(record, "uid").into(),
-            anchor: None,
+            ..Owner::default()
         };
         let change = OwnerChange::new(owner, record["owned"] == true);
         expect_same(&record["ownerReference"], &json!(change.reference()))
@@ -177,7 +177,7 @@ fn service_spec_hashes_match_upstream() {
         let owner = Owner {
             name: "a".into(),
             uid: "1".into(),
-            anchor: None,
+            ..Owner::default()
         };
         let plan = plan_update(&desired, None, &OwnerChange::Own(owner), History::Unapplied);
         let UpdatePlan::Create(created) = plan else {

@@ -327,11 +327,7 @@ fn note_orphaned(work: &RawManifestWork, sides: &mut Sides) {
     match applied.and_then(|it| it.observed_generation) {
         None if written.is_some() => sides.unreported.extend(orphaned()),
         Some(generation) if safeguard::is_ignored(labels, &conditions, generation) => {
-            let newest = work.metadata.generation.unwrap_or_default();
-            let all = sides.orphaned.get_or_insert_default();
-            if !safeguard::awaits_orphaning(written, labels, &conditions, newest) {
-                all.extend(orphaned());
-            }
+            sides.orphaned.get_or_insert_default().extend(orphaned());
         }
         _ => {}
     }

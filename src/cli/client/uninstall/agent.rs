@@ -11,7 +11,7 @@ use muster_contract::kept::KEPT_KEY;
 use muster_ctl::error::CommandError;
 use muster_ctl::output::print_line;
 use muster_work::apply::runs;
-use muster_work::ownership::{Owner, OwnerChange};
+use muster_work::ownership::{GUARD_NAME, Owner, OwnerChange};
 use muster_work::removed_works::RECORD_NAME;
 use serde::Deserialize;
 use serde_json::json;
@@ -30,7 +30,7 @@ fn agent_of(record: &DynamicObject) -> &str {
 
 pub(super) async fn uninstall(remover: &Remover, id: Option<&str>) -> Result {
     let installation = Installation::find(remover, "agent").await?;
-    // The entries of `muster kept` and the list of removed works belong to no agent.
+    // The entries of `muster kept`, the list of removed works and the guard belong to no agent.
     let of_works = format!("!{KEPT_KEY}");
     let records = remover.list(RECORDS, "", &of_works).await?;
     let mut others: BTreeSet<_> = records.iter().map(agent_of).collect();
@@ -64,7 +64,9 @@ pub(super) async fn uninstall(remover: &Remover, id: Option<&str>) -> Result {
     if others.is_empty() {
         remover.delete_policy("muster-records").await?;
         // The CRD stays if it is OCM's.
-        remover.delete(RECORDS, ["", RECORD_NAME]).await?;
+        for name in [RECORD_NAME, GUARD_NAME] {
+            remover.delete(RECORDS, ["", name]).await?;
+        }
         match remover
             .delete(["", "v1", "configmaps"], CLUSTER_NAMES)
             .await
@@ -89,7 +91,7 @@ async fn release(remover: &Remover, record: &DynamicObject) -> Result {
     let disown = OwnerChange::Disown(Owner {
         name,
         uid,
-        anchor: None,
+        ..Owner::default()
     });
     let objects =
         Vec::<AppliedManifestResourceMeta>::deserialize(&record.data["status"]["appliedResources"]);

@@ -131,7 +131,7 @@ fn updated(manifest: &Value, live: &Value) -> UpdatePlan {
     let owner = Owner {
         name: "record".into(),
         uid: "1".into(),
-        anchor: None,
+        ..Owner::default()
     };
     let desired = Desired::new(parsed(manifest), true).unwrap();
     let owner = OwnerChange::new(owner, false);

@@ -18,10 +18,7 @@ pub fn add_owner(object: &mut Value, change: &OwnerChange) {
         && !owner.owns(object)
         && let Some(Value::Object(metadata)) = object.get_mut("metadata")
     {
-        let added = [owner.reference()]
-            .into_iter()
-            .chain(owner.anchor_reference());
-        let added = added.map(|reference| json!(reference));
+        let added = owner.references().map(|reference| json!(reference));
         match metadata.entry("ownerReferences").or_insert(Value::Null) {
             Value::Array(references) => {
                 // An exported manifest has the anchor already.
@@ -52,10 +49,10 @@ pub(super) fn release(live: &Value, manager: &str, owner: &Owner) -> Option<Valu
     let references = metadata.get("f:ownerReferences")?;
     let key = |uid: &str| format!("k:{}", json!({ "uid": uid }));
     let mut moved = json!({key(&owner.uid): references.get(key(&owner.uid))?});
-    if let Some(key) = owner.anchor.as_deref().map(key)
-        && let Some(anchor) = references.get(&key)
-    {
-        moved[key] = anchor.clone();
+    for key in owner.references().map(|it| key(&it.uid)) {
+        if let Some(fields) = references.get(&key) {
+            moved[key] = fields.clone();
+        }
     }
     let moved = json!({"f:metadata": {"f:ownerReferences": moved}});
     let moved = FieldSet::from_json(&moved).ok()?;
@@ -86,7 +83,7 @@ mod tests {
         Owner {
             name: "record".into(),
             uid: "1".into(),
-            anchor: None,
+            ..Owner::default()
         }
     }
 
