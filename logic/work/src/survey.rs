@@ -150,11 +150,10 @@ pub fn spec(manifests: &[&Value]) -> Value {
         let mut metadata = it["metadata"].as_object().cloned().unwrap_or_default();
         metadata.retain(|field, _| field == "name" || field == "namespace");
         // If the hub has guessed the resource name wrongly, `ReadOnly` does not match and the agent
-        // writes the stub. This invalid label makes that write fail.
-        metadata.insert(
-            "labels".to_owned(),
-            json!({"muster.dev/survey": "not to be written"}),
-        );
+        // writes the stub. A cluster creates no object with a version, and lets no update set a grace
+        // period. Invalid metadata would not do, because a hub on Kubernetes checks that of a manifest.
+        metadata.insert("resourceVersion".to_owned(), "1".into());
+        metadata.insert("deletionGracePeriodSeconds".to_owned(), 12_345.into());
         json!({"apiVersion": it["apiVersion"], "kind": it["kind"], "metadata": metadata})
     };
     let path = json!({"name": WRITER, "path": ".metadata.managedFields[0].manager"});

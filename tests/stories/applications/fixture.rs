@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use crate::support::bed::{Bed, EDGE, Setup};
+use crate::support::bed::{Bed, EDGE, HubKind, Setup};
 use crate::support::live::{LIMIT, Live};
 use crate::support::manifests::{collection, documents};
 use crate::support::muster::PROGRAM;
@@ -25,7 +25,12 @@ pub(super) struct App {
 
 impl App {
     pub(super) async fn start(servers: &Servers) -> Result<Self> {
+        Self::start_on(servers, HubKind::Embedded).await
+    }
+
+    pub(super) async fn start_on(servers: &Servers, hub: HubKind) -> Result<Self> {
         let setup = Setup {
+            hub,
             agent_settings: "feedback.poll_interval = '1s'",
             ..Setup::default()
         };

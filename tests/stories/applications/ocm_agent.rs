@@ -9,10 +9,10 @@ use super::data::uid;
 use super::fixture::{App, WAIT, has};
 use super::keys::database;
 use super::leaving::write;
-use crate::support::bed::EDGE;
+use crate::support::bed::{EDGE, HubKind};
 use crate::support::live::LIMIT;
 use crate::support::manifests::{
-    annotated, bulk, claim, config_map, deployment, documents, object, secret,
+    annotated, bulk, claim, collection, config_map, deployment, documents, object, secret,
 };
 use crate::support::ocm_agent::OcmAgent;
 use crate::support::{Servers, Story, eventually};
@@ -35,6 +35,7 @@ pub(super) fn stories() -> Vec<Story> {
         going_back_deletes_nothing_that_was_taken_over,
         a_key_moves_between_the_works_of_its_set,
         a_release_succeeds_after_a_switch_back,
+        a_hub_on_kubernetes_surveys_with_stubs_that_no_cluster_accepts,
         a_switch_back_brings_the_orphaning_rules_into_force,
         a_deletion_right_after_a_switch_back_keeps_data,
         a_deletion_before_the_first_report_after_a_switch_back_keeps_data,
@@ -396,6 +397,40 @@ async fn a_release_succeeds_after_a_switch_back(servers: Arc<Servers>) -> Result
     app.apply(WAIT, &release("web:1")).await?;
     let (app, _agent) = switch(app).await?;
     app.apply(WAIT, &release("web:2")).await
+}
+
+async fn a_hub_on_kubernetes_surveys_with_stubs_that_no_cluster_accepts(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let app = App::start_on(&servers, HubKind::Kubernetes).await?;
+    // Kubernetes drops these from the manifests in a set.
+    let mut first = config_map("first", "");
+    first["metadata"]["annotations"] = json!({});
+    app.apply(WAIT, std::slice::from_ref(&first)).await?;
+    let diff = app
+        .bed
+        .exits(0, "diff app -f -", &first.to_string())
+        .await?;
+    ensure!(!diff.contains("rollout of"), "{diff}");
+
+    let (app, _agent) = switch(app).await?;
+    let all = [first, config_map("second", "")];
+    app.apply(WAIT, &all).await?;
+    app.live(&all[1]).appears().await?;
+
+    let stub = |it: &Value| muster_work::survey::spec(&[it])["workload"]["manifests"][0].take();
+    let (rest, maps) = (
+        app.bed.cluster().rest(),
+        collection(&all[0], &app.namespace),
+    );
+    let created = rest.post(&maps, &stub(&config_map("third", ""))).await?;
+    ensure!(created.code >= 400, "{}", created.code);
+    let mut update = stub(&all[0]);
+    let live = app.live(&all[0]).get().await?;
+    update["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
+    let updated = rest.put(&format!("{maps}/first"), &update).await?;
+    ensure!(updated.code == 422, "{}", updated.code);
+    Ok(())
 }
 
 async fn a_switch_back_brings_the_orphaning_rules_into_force(servers: Arc<Servers>) -> Result<()> {

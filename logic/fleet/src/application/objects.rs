@@ -227,6 +227,25 @@ impl Objects {
         Essentials::of(own.chain(parts.flatten().cloned()))
     }
 
+    /// Keeps the manifests of the `stored` set that differ from the new ones only in empty labels or
+    /// annotations. A hub on Kubernetes drops those, so they are no change.
+    pub fn keep_stored_forms(&mut self, stored: &ManifestWorkReplicaSet) {
+        let plain = |manifest: &Manifest| {
+            let mut value: Value = serde_json::from_str(manifest.as_json()).ok()?;
+            let is_empty = |it: &Value| it.is_null() || *it == json!({});
+            (value.get_mut("metadata")?.as_object_mut()?).retain(|_, it| !is_empty(it));
+            Some(value)
+        };
+        let new = &mut self.set.spec.manifest_work_template.workload.manifests;
+        let old = &stored.spec.manifest_work_template.workload.manifests;
+        for (new, old) in new.iter_mut().zip(old) {
+            if new.as_json() != old.as_json() && plain(new).is_some_and(|it| Some(it) == plain(old))
+            {
+                new.clone_from(old);
+            }
+        }
+    }
+
     /// Gives the Secret at a position of [`Self::secrets`] another name. Call it before
     /// [`Self::annotate`].
     pub fn rename_secret(&mut self, index: usize, name: &str) {

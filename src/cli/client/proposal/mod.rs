@@ -206,6 +206,9 @@ impl Proposal {
         } else {
             proposal.assume_same_secrets();
         }
+        if let Some(stored) = &proposal.existing {
+            proposal.objects.keep_stored_forms(stored);
+        }
         Ok(proposal)
     }
 
