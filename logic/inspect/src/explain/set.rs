@@ -414,8 +414,11 @@ impl FetchedSet {
 fn set_verdict(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> NodeState {
     let meta = &set.metadata;
     let status = set.status.clone().unwrap_or_default();
+    let lead = what_runs(&status).map(|it| it + "; ").unwrap_or_default();
     if let Some(removal) = pending_removal(&status) {
-        return NodeState::from_condition(State::Failed, removal);
+        let mut state = NodeState::from_condition(State::Failed, removal);
+        state.message.insert_str(0, &lead);
+        return state;
     }
     if let Some(since) = &meta.deletion_timestamp {
         let wait = BlockerReason::DeletionWaiting.find_in(blockers);
@@ -431,7 +434,6 @@ fn set_verdict(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> NodeState 
             .since(created.filter(|_| status.conditions.is_empty()));
     }
     let pause = Pause::with_freeze(meta.annotations.as_ref());
-    let lead = what_runs(&status).map(|it| it + "; ").unwrap_or_default();
     let mut held_back = held_back(set, blockers);
     if let Some(it) = &mut held_back {
         it.message.insert_str(0, &lead);
