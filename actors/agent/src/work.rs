@@ -27,7 +27,7 @@ use muster_contract::annotations::{
 use muster_contract::consent::Consent;
 use muster_contract::extensions;
 use muster_contract::freeze::{FROZEN_UNTIL_ANNOTATION, WorkFreeze};
-use muster_contract::manifest::ParsedManifest;
+use muster_contract::manifest::{Gvk, ParsedManifest};
 use muster_contract::parts::{Header, split_name};
 use muster_contract::query::{carrier, kept};
 use muster_contract::restore::Restore;
@@ -35,7 +35,7 @@ use muster_contract::secrets::is_secret;
 use muster_contract::wanted::Wanted;
 use muster_work::apply::Digest;
 use muster_work::executor::Rights;
-use muster_work::lineage::{self, Author, Lineage, Offer, Secrets};
+use muster_work::lineage::{self, Author, Lineage, Offer};
 use muster_work::protection::Policy;
 use serde_json::value::RawValue;
 
@@ -345,35 +345,30 @@ impl Work {
 
     /// Describes its spec and where that comes from. This decodes all manifests.
     pub(crate) fn offer(&self, cluster: &str) -> Offer {
-        let mut secrets = Secrets::None;
-        let manifests = self.manifests().map(|it| {
-            if is_secret(it.gvk()) {
-                secrets = Secrets::Unknown;
-            }
-            it.object
-        });
-        let manifests: Vec<_> = manifests.collect();
+        let manifests: Vec<_> = self.manifests().map(|it| it.object).collect();
+        let author = match self.set() {
+            None => Author::User,
+            Some(_) if self.is_rollback && !self.is_undo => Author::Rollback(self.released),
+            Some(_) => Author::Set,
+        };
         let spec = Lineage {
             cluster: Some(cluster.to_owned()),
             uid: self.uid.to_string(),
             generation: self.generation,
             manifests: Some(lineage::digest(&manifests)),
             created: self.created,
-            released: self.released,
+            released: self
+                .released
+                .filter(|_| !matches!(author, Author::Rollback(_))),
             set_generation: self.set_generation,
             restore: self.restored.as_deref().map(|it| Restore(it.to_owned())),
             approval: self.approval.as_deref().map(str::to_owned),
             ..Lineage::default()
         };
-        let author = match self.set() {
-            None => Author::User,
-            Some(_) if self.is_rollback && !self.is_undo => Author::Rollback,
-            Some(_) => Author::Set,
-        };
         Offer {
             spec,
             author,
-            secrets,
+            may_differ: manifests.iter().any(|it| is_secret(Gvk::of(it))),
         }
     }
 

@@ -75,7 +75,7 @@ pub const GUARD_LABEL: &str = "muster.dev/keep-foreign-values";
 pub const REPLACE_ANNOTATION: &str = "muster.dev/replace-values";
 /// How the value of [`REPLACE_ANNOTATION`] starts after `--replace-secret`. The rest tells requests apart.
 pub const REQUESTED: &str = "requested";
-/// Annotation on a work: when the release of its spec has started.
+/// Annotation on a work: when the release of its spec has started. In a rollback, that is the earlier release.
 pub const RELEASED_ANNOTATION: &str = "muster.dev/released";
 /// Annotation on a work: the generation of its set when that has written the spec.
 pub const SET_GENERATION_ANNOTATION: &str = "muster.dev/set-generation";

@@ -7,11 +7,12 @@
 
 use jiff::Timestamp;
 use muster_api::work::AppliedManifestResourceMeta;
+use muster_contract::annotations::REPLACE_ANNOTATION;
 use muster_contract::manifest::Gvk;
 use muster_contract::restore::Restore;
 use muster_contract::secrets::{is_secret, without_data};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::apply::Digest;
 use crate::keys::entries_with_values;
@@ -21,9 +22,6 @@ use crate::ownership::ObjectId;
 pub const LINEAGE_ANNOTATION: &str = "muster.dev/lineage";
 /// Annotation on a record: since when the hub has lacked its work.
 pub const MISSING_ANNOTATION: &str = "muster.dev/missing-since";
-
-/// After this many releases, the hub's last good one is taken to be newer than the backup.
-const MAX_WAY_BACK: usize = 8;
 
 /// One spec of a work, and where it comes from. Times are by the hub's clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,10 +55,13 @@ pub struct Lineage {
     /// The digest of the manifests that the hub has, while the cluster is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held: Option<Digest>,
-    /// After a release has ended a hold, the manifests that the cluster has had since the restore. A
-    /// rollback to any other manifests is held, because the hub would go back to the backup.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub way_back: Vec<Digest>,
+    /// After a release has ended a hold, the time up to which releases are those of the backup. A
+    /// rollback to one of them is held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_until: Option<Timestamp>,
+    /// How often the cluster has got a spec from a hub that had lost the one before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub breaks: Option<u32>,
     /// Whether version 0.5 has applied a backup, and the cluster still has objects that it lacks.
     #[serde(skip)]
     pub is_ahead: bool,
@@ -70,7 +71,17 @@ pub struct Lineage {
 /// could test guesses against a digest.
 pub fn digest(manifests: &[Value]) -> Digest {
     let public = manifests.iter().map(|it| {
-        let secret = is_secret(Gvk::of(it)).then(|| (without_data(it), entries_with_values(it)));
+        let secret = is_secret(Gvk::of(it)).then(|| {
+            let mut rest = without_data(it);
+            let metadata = rest.get_mut("metadata").and_then(Value::as_object_mut);
+            let mut annotations = match metadata.and_then(|it| it.remove("annotations")) {
+                Some(Value::Object(all)) => all,
+                _ => Map::new(),
+            };
+            // It only says how the values have come about.
+            annotations.remove(REPLACE_ANNOTATION);
+            (rest, annotations, entries_with_values(it))
+        });
         secret.ok_or(it)
     });
     Digest::of(&public.collect::<Vec<_>>())
@@ -88,8 +99,8 @@ pub enum Author {
     User,
     /// A set.
     Set,
-    /// A set whose release has failed.
-    Rollback,
+    /// A set whose release has failed, with the start of the one to which it goes back.
+    Rollback(Option<Timestamp>),
 }
 
 /// What an agent does with a spec.
@@ -110,19 +121,8 @@ pub struct Offer {
     pub spec: Lineage,
     /// Who has written it.
     pub author: Author,
-    /// What is known of its Secrets.
-    pub secrets: Secrets,
-}
-
-/// What is known of the Secrets of a spec, whose values its [`digest`] leaves out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Secrets {
-    /// It has none.
-    None,
-    /// The cluster may have other values.
-    Unknown,
-    /// The cluster has their values.
-    Same,
+    /// Whether the cluster may have other values in its Secrets, which its [`digest`] leaves out.
+    pub may_differ: bool,
 }
 
 impl Offer {
@@ -133,6 +133,24 @@ impl Offer {
 
     fn is_backup_of(&self, restore: &Restore) -> bool {
         restore.generation() == Some(self.spec.generation)
+    }
+
+    const fn is_rollback(&self) -> bool {
+        matches!(self.author, Author::Rollback(_))
+    }
+
+    /// Returns when the release of its manifests has started.
+    const fn started(&self) -> Option<Timestamp> {
+        match self.author {
+            Author::Rollback(time) => time,
+            Author::User | Author::Set => self.spec.released,
+        }
+    }
+
+    /// Returns the time after which a release is newer than all that the hub has lost or restored.
+    fn threshold(&self, applied: &Lineage) -> Option<Timestamp> {
+        let restored = self.restore_since(applied).and_then(Restore::time);
+        applied.released.max(restored)
     }
 
     fn is_approved(&self) -> bool {
@@ -146,12 +164,8 @@ impl Offer {
         // The sets of a hub on Kubernetes can be restored without its works.
         let has_earlier_set = spec.released <= applied.released
             && (spec.set_generation).is_some_and(|it| Some(it) < applied.set_generation);
-        let goes_too_far = self.author == Author::Rollback
-            && !applied.way_back.is_empty()
-            && !spec
-                .manifests
-                .iter()
-                .any(|it| applied.way_back.contains(it));
+        let goes_too_far = self.is_rollback()
+            && (applied.backup_until).is_some_and(|it| self.started() <= Some(it));
         if applied.held.is_some() || applied.is_ahead || has_earlier_set || goes_too_far {
             return true;
         } else if spec.uid != applied.uid {
@@ -179,9 +193,8 @@ impl Offer {
             return false;
         }
         let has_changed = applied.held.is_some() && applied.held != spec.manifests;
-        let last = applied.released.max(restore.and_then(Restore::time));
-        match (self.author, spec.released.zip(last)) {
-            (Author::Rollback, _) => false,
+        match (self.author, spec.released.zip(self.threshold(applied))) {
+            (Author::Rollback(_), _) => false,
             (_, Some((released, last))) => released > last,
             (Author::User, None) => has_changed || restore.and_then(Restore::generation).is_some(),
             (Author::Set, None) => has_changed,
@@ -198,22 +211,14 @@ impl Offer {
 
     /// Returns whether only the Secrets in the cluster can tell if this is the `applied` spec.
     pub fn is_undecided(&self, applied: &Lineage) -> bool {
-        let spec = &self.spec;
-        let is_backup = (self.restore_since(applied)).is_some_and(|it| self.is_backup_of(it));
-        let is_same = is_backup
-            && applied.held.is_none()
-            && (&spec.uid, spec.generation) == (&applied.uid, applied.generation);
-        self.secrets == Secrets::Unknown
-            && spec.manifests == applied.manifests
-            && self.has_lost(applied)
-            && !is_same
+        self.may_differ && self.spec.manifests == applied.manifests && self.has_lost(applied)
     }
 
     /// Decides for a cluster that has the `applied` spec.
     pub fn admit(&self, applied: &Lineage) -> Admission {
         if !self.has_lost(applied) {
             Admission::Apply
-        } else if self.spec.manifests == applied.manifests && !self.is_undecided(applied) {
+        } else if self.spec.manifests == applied.manifests && !self.may_differ {
             Admission::Unchanged
         } else if self.is_ordered(applied) {
             Admission::Apply
@@ -232,7 +237,7 @@ impl Offer {
     /// Returns whether no later work on a bus can get this UID. muster's hub sends the one that its API has
     /// given the work of a set. Other sources derive one from the name, and use it again.
     pub fn has_unique_uid(&self) -> bool {
-        self.spec.released.is_some() || self.author == Author::Rollback
+        self.spec.released.is_some() || self.is_rollback()
     }
 
     /// Returns whether a restore that nobody has announced yet has brought back a work that was deleted.
@@ -252,26 +257,14 @@ impl Offer {
                 ..applied.clone()
             };
         }
-        let ends_hold = admission == Admission::Apply && self.has_lost(applied);
-        let mut way_back = applied.way_back.clone();
-        if ends_hold || !way_back.is_empty() {
-            // The backup may differ from both only in its Secrets. So a spec with Secrets counts once the
-            // next one replaces it, and a digest of nothing stands in until then.
-            let is_next = self.spec.generation != applied.generation;
-            let had = match self.secrets {
-                Secrets::None => [applied.manifests.clone(), self.spec.manifests.clone()],
-                _ if ends_hold => [Some(Digest::of(&())), None],
-                _ => [applied.manifests.clone().filter(|_| is_next), None],
-            };
-            for digest in had.into_iter().flatten() {
-                way_back.extend((!way_back.contains(&digest)).then_some(digest));
-            }
-        }
-        if way_back.len() > MAX_WAY_BACK || ends_hold && self.is_approved() {
-            way_back.clear();
-        }
+        let has_lost = self.has_lost(applied);
+        let until = has_lost.then(|| self.threshold(applied)).flatten();
+        let until = until.max(applied.backup_until);
+        let is_break = has_lost && admission == Admission::Apply;
         Lineage {
-            way_back,
+            // A cluster that has a release of the backup may also go back to one.
+            backup_until: until.filter(|it| self.started() > Some(*it)),
+            breaks: (is_break.then(|| applied.breaks.unwrap_or(0) + 1)).or(applied.breaks),
             released: self.spec.released.max(applied.released),
             ..self.spec.clone()
         }
@@ -315,13 +308,19 @@ mod tests {
         Offer {
             spec,
             author: Author::Set,
-            secrets: Secrets::None,
+            may_differ: false,
         }
     }
 
     fn by_user(generation: i64, manifests: i64) -> Offer {
         let mut offer = of_set(generation, manifests);
         (offer.author, offer.spec.released) = (Author::User, None);
+        offer
+    }
+
+    fn back_to(generation: i64, release: i64) -> Offer {
+        let mut offer = of_set(generation, release);
+        offer.author = Author::Rollback(offer.spec.released.take());
         offer
     }
 
@@ -359,12 +358,12 @@ mod tests {
     fn only_the_work_of_a_set_is_known_to_have_a_unique_uid() {
         assert!(of_set(1, 1).has_unique_uid());
         // The sets of OCM's hub name no release, and neither does a rollback.
-        for author in [Author::User, Author::Set, Author::Rollback] {
+        for author in [Author::User, Author::Set, Author::Rollback(None)] {
             let offer = Offer {
                 author,
                 ..by_user(1, 1)
             };
-            assert_eq!(offer.has_unique_uid(), author == Author::Rollback);
+            assert_eq!(offer.has_unique_uid(), author == Author::Rollback(None));
         }
     }
 
@@ -380,9 +379,7 @@ mod tests {
     #[test]
     fn a_cluster_is_held_through_the_writes_of_a_restored_hub_until_the_next_release() {
         for transform in [restored, std::convert::identity] {
-            let mut rollback = of_set(5, 1);
-            rollback.author = Author::Rollback;
-            let offers = [of_set(1, 1), of_set(4, 2), rollback, of_set(6, 60)].map(transform);
+            let offers = [of_set(1, 1), of_set(4, 2), back_to(5, 1), of_set(6, 60)].map(transform);
             assert_eq!(decisions(&of_set(3, 3), offers), [Hold, Hold, Hold, Apply]);
         }
     }
@@ -404,37 +401,34 @@ mod tests {
 
     #[test]
     fn a_backup_that_may_differ_in_its_secrets_is_neither_applied_nor_a_way_back() {
-        let offer = |generation, release, secrets| {
-            let same = with(of_set(generation, 1), |it| it.released = Some(at(release)));
-            restored(Offer { secrets, ..same })
+        let alike = |offer| Offer {
+            may_differ: true,
+            ..with(restored(offer), |it| it.manifests = Some(Digest::of(&2)))
         };
-        let back = |generation| Offer {
-            author: Author::Rollback,
-            ..with(offer(generation, 0, Secrets::Unknown), |it| {
-                it.released = None
-            })
-        };
-        let applied =
-            |generation| with(offer(generation, 2, Secrets::None), |it| it.restore = None);
-        let backup = |secrets| offer(1, 1, secrets);
-        assert_eq!(decisions(&applied(2), [backup(Secrets::Same)]), [Unchanged]);
-        assert_eq!(
-            decisions(&applied(1), [backup(Secrets::Unknown)]),
-            [Unchanged]
-        );
-        let release = |generation, at| offer(generation, at, Secrets::Unknown);
-        let offers = [
-            backup(Secrets::Unknown),
-            release(2, 1),
-            release(3, 60),
-            release(3, 60),
-            back(4),
-            release(5, 70),
-            release(6, 80),
-            back(7),
-        ];
-        let expected = [Hold, Hold, Apply, Apply, Hold, Apply, Apply, Apply];
-        assert_eq!(decisions(&applied(2), offers), expected);
+        for applied in [of_set(1, 2), of_set(2, 2)] {
+            let offers = [
+                of_set(1, 1),
+                of_set(3, 60),
+                back_to(4, 1),
+                of_set(5, 70),
+                of_set(6, 80),
+                back_to(7, 70),
+            ];
+            let expected = [Hold, Apply, Hold, Apply, Apply, Apply];
+            assert_eq!(decisions(&applied, offers.map(alike)), expected);
+        }
+    }
+
+    #[test]
+    fn a_release_of_the_present_manifests_opens_no_way_back_to_the_backup() {
+        let present = with(of_set(2, 3), |it| it.released = Some(at(60)));
+        let offers = [of_set(1, 1), present, of_set(3, 70), back_to(4, 1)];
+        let expected = [Hold, Unchanged, Apply, Hold];
+        assert_eq!(decisions(&of_set(3, 3), offers.map(restored)), expected);
+        // A user may open it.
+        let sent_back = approved(back_to(3, 1), "3");
+        let offers = [of_set(2, 60), sent_back, of_set(4, 70), back_to(5, 1)];
+        assert_eq!(decisions(&of_set(3, 3), offers.map(restored)), [Apply; 4]);
     }
 
     #[test]
@@ -524,11 +518,6 @@ mod tests {
             let admission = offer.admit(&applied);
             applied = offer.note(&applied, admission);
             admission
-        };
-        let back_to = |generation, release| {
-            let mut offer = of_set(generation, release);
-            (offer.author, offer.spec.released) = (Author::Rollback, None);
-            offer
         };
         assert_eq!(offer(of_set(1, 10)), Hold);
         assert_eq!(offer(of_set(2, 30)), Apply);

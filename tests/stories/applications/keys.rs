@@ -24,6 +24,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_record_tells_nothing_of_a_password_and_a_restore_still_holds_it,
         an_edit_of_a_set_replaces_a_password_only_with_permission,
         a_referenced_key_rotates,
+        a_release_after_a_restore_brings_no_old_value_of_a_referenced_key,
         a_password_that_was_changed_in_the_cluster_is_no_drift,
         a_printed_set_replaces_no_password,
         a_release_after_a_restore_is_compared_with_the_cluster,
@@ -428,6 +429,55 @@ async fn a_referenced_key_rotates(servers: Arc<Servers>) -> Result<()> {
         &joined(&[MAP, &input.replace("login", "mistyped")]),
     )
     .await
+}
+
+async fn a_release_after_a_restore_brings_no_old_value_of_a_referenced_key(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let setup = Setup {
+        hub: HubKind::Kubernetes,
+        ..Setup::default()
+    };
+    let mut site = Site::start(&servers, setup).await?;
+    let key = site.live("secrets", "db");
+    let rotate = async |site: &Site, password| {
+        let input = secret("login", password).to_string();
+        site.bed.kubectl("apply -f -", &input).await
+    };
+    let db = object("v1", "Secret", "db");
+    let db = annotated(db, "muster.dev/data-from", "login");
+    let input = joined(&[MAP, &documents(&[db, claim("data"), database()])]);
+    rotate(&site, "one").await?;
+    site.exits(0, APPLY, &input).await?;
+    site.bed.back_up_etcd().await?;
+    rotate(&site, "two").await?;
+    key.has_data(json!({"password": TWO})).await?;
+
+    site.bed.stop_hub().await?;
+    site.bed.restore_etcd().await?;
+    site.exits(0, "store new-epoch", "").await?;
+    site.bed.start_hub().await?;
+    reports(&site, "HeldAfterRestore").await?;
+    is_refused(&site, "", &input).await?;
+    let add = async |name: &str| {
+        let map = json!({"apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"namespace": site.name, "name": name}});
+        let path = "/spec/manifestWorkTemplate/workload/manifests/-";
+        let patch = json!([{"op": "add", "path": path, "value": map}]);
+        let line = format!("patch mwrs {} --type json -p {patch}", site.name);
+        site.bed.kubectl(&line, "").await
+    };
+    add("second").await?;
+    is_protected(&site).await?;
+    has_password(&site, TWO).await?;
+
+    // Once the hub has the present value, rotations count again.
+    rotate(&site, "two").await?;
+    add("third").await?;
+    let is_done = || site.exits(0, "rollout status SET --timeout 1m", "");
+    eventually(LIMIT, "the release", is_done).await?;
+    rotate(&site, "one").await?;
+    key.has_data(json!({"password": ONE})).await.map(drop)
 }
 
 async fn a_key_stays_until_its_claim_goes(servers: Arc<Servers>) -> Result<()> {

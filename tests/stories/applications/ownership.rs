@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::data::{APPLY, MAP, Site, joined, uid};
 use super::fixture::has;
 use crate::support::bed::{Bed, EDGE};
-use crate::support::live::{LIMIT, Live};
+use crate::support::live::{LIMIT, Live, owners};
 use crate::support::manifests::{annotated, claim, config_map, documents, hook, object, secret};
 use crate::support::{Driver, Servers, Story, eventually, unique_name};
 
@@ -146,21 +146,19 @@ async fn a_takeover_ends_when_an_edit_adds_an_object(servers: Arc<Servers>) -> R
 
 /// OCM's agent deletes each object that a record lists with its UID, whatever the work says by then.
 async fn the_record_lets_no_other_agent_delete_data(servers: Arc<Servers>) -> Result<()> {
+    const GUARD: &str = "muster-data";
     let site = Site::start(&servers, Driver::Kube).await?;
     let data = site.claim("data").await?;
     let input = joined(&[MAP, &data, &secret("db", "one").to_string()]);
     site.exits(0, APPLY, &input).await?;
     let map = site.live("configmaps", "app").get().await?;
-    let record = &map["metadata"]["ownerReferences"][0]["name"];
+    ensure!(!owners(&map).contains(&GUARD), "{map}");
     let records = "/apis/work.open-cluster-management.io/v1/appliedmanifestworks";
-    let record = site.bed.live(records, record.as_str().unwrap_or_default());
-    let has_all = |it: &Value| it["status"]["appliedResources"][3].is_object();
-    let record = record.is("list the objects", has_all).await?;
-    let listed = record["status"]["appliedResources"].as_array();
-    let listed: Vec<_> = listed.into_iter().flatten().map(|it| &it["uid"]).collect();
-    ensure!(listed.contains(&&map["metadata"]["uid"]), "{record}");
+    let guard = uid(&site.bed.live(records, GUARD)).await?;
     for live in [site.live(CLAIMS, "data"), site.live("secrets", "db")] {
-        ensure!(!listed.contains(&&uid(&live).await?), "{record}");
+        let object = live.get().await?;
+        let last = &object["metadata"]["ownerReferences"][2];
+        ensure!(last["name"] == GUARD && last["uid"] == guard, "{object}");
     }
 
     site.exits(0, "delete SET --yes", "").await?;

@@ -171,7 +171,9 @@ fn key_facts(pass: &Pass<'_>, subject: &Subject<'_>, has_request: bool) -> KeyFa
         return KeyFacts::default();
     }
     let first = &pass.parts[0].work;
+    let matched = pass.memory.ledger.breaks.get(&Digest::of(&subject.key));
     KeyFacts {
+        is_source_doubtful: matched.copied().unwrap_or(0) < pass.memory.breaks(),
         claims: pass.tally.keys.claims(id.namespace, id.name),
         is_known: (pass.dry_run).is_some_and(|it| it.known.contains(&subject.at)),
         is_from_backup: subject.part.work.is_sent_back(),

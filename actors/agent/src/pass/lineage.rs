@@ -5,10 +5,12 @@ use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_contract::annotations::SEND_BACK_ANNOTATION;
 use muster_contract::reasons::{REASON_CLUSTER_HAS_ANOTHER_NAME, REASON_HELD_AFTER_RESTORE};
 use muster_contract::secrets::is_secret;
+use muster_work::apply::Digest;
 use muster_work::apply::ledger::LEDGER_ANNOTATION;
 use muster_work::conditions::Status;
 use muster_work::keys::has_values_of;
-use muster_work::lineage::{Admission, Lineage, Offer, Secrets, drops_most_workloads};
+use muster_work::lineage::{Admission, Lineage, Offer, drops_most_workloads};
+use muster_work::plan::hook::is_hook;
 use muster_work::protection::has_kept_values;
 use muster_work::removal::{CAUSE_ANNOTATION, Cause};
 use serde_json::{Map, Value};
@@ -17,6 +19,7 @@ use crate::client::calls::ApiError;
 use crate::client::spoke::{Detail, Target};
 use crate::client::{applied_work, lineage_annotations, removed_works};
 use crate::env::Env;
+use crate::object_key::key_of_id;
 use crate::pass::part::Part;
 use crate::work::Work;
 
@@ -104,16 +107,18 @@ async fn compare(
     env: &Env,
     work: &Work,
     offer: &Offer,
+    record: &AppliedManifestWork,
     applied: &Lineage,
 ) -> Result<Admission, ApiError> {
     if !offer.is_undecided(applied) {
         return Ok(offer.admit(applied));
     }
+    let ledger = applied_work::ledger(record);
+    let is_same = (&*work.uid, work.generation) == (&*applied.uid, applied.generation);
     let secrets = work.manifests().filter(|it| is_secret(it.gvk()));
-    for manifest in secrets
-        .map(|it| it.object)
-        .filter(|it| !has_kept_values(it))
-    {
+    // The spec of a backup writes none of the others.
+    let is_written = |it: &Value| !has_kept_values(it) && !is_hook(it);
+    for manifest in secrets.map(|it| it.object).filter(is_written) {
         let text = |field| {
             manifest["metadata"][field]
                 .as_str()
@@ -123,6 +128,14 @@ async fn compare(
             name: text("name").unwrap_or_default(),
             ..Target::core("secrets", text("namespace").unwrap_or("default"))
         };
+        // That key has had other values than its manifest before, and keeps them.
+        if is_same
+            && ledger
+                .superseded
+                .contains_key(&Digest::of(&key_of_id(target.id())))
+        {
+            continue;
+        }
         let live: Option<Value> = match env.spoke.get(target).await {
             Err(error) if error.is_forbidden() => None,
             read => read?,
@@ -132,7 +145,7 @@ async fn compare(
         }
     }
     let mut same = offer.clone();
-    same.secrets = Secrets::Same;
+    same.may_differ = false;
     Ok(same.admit(applied))
 }
 
@@ -161,9 +174,11 @@ pub(super) async fn admit_new(
         env.spoke.list(Target::record(""), Detail::Full).await?;
     let earlier = (records.iter()).filter(|it| it.spec.manifest_work_name == *work.name);
     let last = earlier.max_by_key(|it| applied_work::created_at(it));
-    let is_held = match last.map(applied_work::lineage) {
-        Some(Some(applied)) => compare(env, work, offer, &applied).await? == Admission::Hold,
-        Some(None) => false,
+    let is_held = match last.map(|it| (it, applied_work::lineage(it))) {
+        Some((record, Some(applied))) => {
+            compare(env, work, offer, record, &applied).await? == Admission::Hold
+        }
+        Some((_, None)) => false,
         None => cluster_created(env).await? < Some(restored),
     };
     Ok(is_held.then_some(Hold::Restored))
@@ -195,7 +210,7 @@ pub(super) async fn admit(
     };
     let admission = match &applied {
         None => Admission::Apply,
-        Some(applied) => match Box::pin(compare(env, work, offer, applied)).await? {
+        Some(applied) => match Box::pin(compare(env, work, offer, record, applied)).await? {
             Admission::Apply if offer.is_blind(applied, was_missing) && is_slip() => {
                 Admission::Hold
             }

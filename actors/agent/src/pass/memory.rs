@@ -92,6 +92,8 @@ pub(crate) struct PartMemory {
     pub(crate) admitted: Option<u64>,
     /// The ledger as that has it.
     pub(crate) ledger: Option<String>,
+    /// The [breaks](muster_work::lineage::Lineage::breaks) that it has noted.
+    pub(crate) breaks: Option<u32>,
     /// Values that the hub rejected.
     pub(crate) refused: Refused,
 }
@@ -144,6 +146,11 @@ impl Repairs {
 }
 
 impl Memory {
+    /// Counts the breaks of all parts.
+    pub(super) fn breaks(&self) -> u32 {
+        self.parts.iter().filter_map(|it| it.breaks).sum()
+    }
+
     /// Drops what is stale for this state of the application.
     pub(crate) fn for_application(mut self, application: &Application) -> Self {
         let (work, shape) = (application.first(), application.shape());

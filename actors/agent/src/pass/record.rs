@@ -148,6 +148,7 @@ impl Records {
             if let Some(read) = record.read() {
                 let annotation = applied_work::annotation(read, LEDGER_ANNOTATION);
                 memory.parts[at].ledger = annotation.map(str::to_owned);
+                memory.parts[at].breaks = applied_work::lineage(read).and_then(|it| it.breaks);
                 match annotation.map(Ledger::parse) {
                     Some(ledger) if at == 0 => memory.ledger = ledger,
                     Some(ledger) => memory.ledger.absorb(ledger),

@@ -245,6 +245,10 @@ impl Course<'_, '_> {
         let (memory, key) = (&mut *self.pass.memory, &*self.subject.key);
         let (seen, version) = (plan.seen_key(), self.subject.part.work.spec_version());
         (memory.ledger).note_key(Digest::of(&key), seen.as_ref(), version);
+        let breaks = memory.breaks();
+        if breaks > 0 && seen.as_ref().is_some_and(|it| !it.is_superseded) {
+            memory.ledger.breaks.insert(Digest::of(&key), breaks);
+        }
         memory.keys.remove(key);
         memory.keys.extend(seen.map(|it| (key.into(), it)));
     }

@@ -70,7 +70,7 @@ impl Controller {
         };
         let ((view, compiled), set) = (self.object.as_ref()?, &self.set);
         let is_spec = Some(id) == self.spec_id();
-        // An agent takes these for a user's word, which ends the hold after a restore.
+        // An agent takes this for a user's word, which ends the hold after a restore.
         let is_ordered = !delivery.is_rollback || delivery.is_undo;
         let started = (earlier.is_none()).then(|| Provenance::start_of(&view.metadata));
         let created = view.metadata.creation_timestamp.as_ref().map(|it| it.0);
@@ -88,7 +88,11 @@ impl Controller {
             failure: delivery.failure.clone(),
             min_success_time: (compiled.config.checks_health)
                 .then_some(soak.unwrap_or(Duration::ZERO)),
-            released: (started.flatten().or(delivery.released).or(created)).filter(|_| is_ordered),
+            released: started
+                .flatten()
+                .filter(|_| is_ordered)
+                .or(delivery.released)
+                .or(created),
             set_generation: view
                 .metadata
                 .generation

@@ -40,6 +40,9 @@ pub struct Ledger {
     /// The [claims](SeenKey::claims) of the Secrets in those two maps.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub claims: BTreeMap<Digest, Claims>,
+    /// For each Secret, the [breaks](crate::lineage::Lineage::breaks) before it last matched its manifest.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub breaks: BTreeMap<Digest, u32>,
     /// The current release of a work with hooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<Release>,
@@ -118,6 +121,7 @@ impl Ledger {
         self.superseded.retain(|key, _| keys.contains(key));
         self.matched.retain(|key, _| keys.contains(key));
         self.claims.retain(|key, _| keys.contains(key));
+        self.breaks.retain(|key, _| keys.contains(key));
     }
 }
 

@@ -121,6 +121,7 @@ pub struct Goal {
 
 /// What an application knows about one of its Secrets as a [key](crate::keys).
 #[derive(Debug, Clone, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct KeyFacts {
     /// The claims that the manifests mount together with it.
     pub claims: Claims,
@@ -128,6 +129,9 @@ pub struct KeyFacts {
     pub is_known: bool,
     /// Whether its manifest is that of a backup, which may lack the only copy of the present values.
     pub is_from_backup: bool,
+    /// Whether it has not matched its manifest since a restore, which may have brought back the old values
+    /// of a referenced Secret.
+    pub is_source_doubtful: bool,
     /// Whether `muster rollout undo` has brought its manifest back, which is no request for its values.
     pub is_undone: bool,
 }

@@ -298,7 +298,8 @@ impl ObjectPlan {
             return false;
         }
         // A hub of 0.5 has not named the source of the present values.
-        let is_rotation = source_of(new).is_some_and(|it| source_of(live).unwrap_or(it) == it);
+        let is_rotation = source_of(new).is_some_and(|it| source_of(live).unwrap_or(it) == it)
+            && !self.goal.key.is_source_doubtful;
         let is_meant = is_rotation || self.goal.may_overwrite && !is_undone;
         // The values that are there came without a request, so before the Secret was a key.
         let is_from_before = to_restore && Replacement::of(live) == Replacement::Nothing;
