@@ -348,7 +348,8 @@ impl Work {
         let manifests: Vec<_> = self.manifests().map(|it| it.object).collect();
         let author = match self.set() {
             None => Author::User,
-            Some(_) if self.is_rollback && !self.is_undo => Author::Rollback(self.released),
+            Some(_) if self.is_undo => Author::Undo,
+            Some(_) if self.is_rollback => Author::Rollback(self.released),
             Some(_) => Author::Set,
         };
         let spec = Lineage {

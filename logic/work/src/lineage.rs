@@ -55,8 +55,8 @@ pub struct Lineage {
     /// The digest of the manifests that the hub has, while the cluster is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held: Option<Digest>,
-    /// After a release has ended a hold, the time up to which releases are those of the backup. A
-    /// rollback to one of them is held.
+    /// After a release has ended a hold, the time up to which releases are those of the backup. The
+    /// cluster is held if it gets one of them, as in a rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_until: Option<Timestamp>,
     /// How often the cluster has got a spec from a hub that had lost the one before.
@@ -99,6 +99,8 @@ pub enum Author {
     User,
     /// A set.
     Set,
+    /// A set with `muster rollout undo`, which knows only the releases of the backup.
+    Undo,
     /// A set whose release has failed, with the start of the one to which it goes back.
     Rollback(Option<Timestamp>),
 }
@@ -143,7 +145,7 @@ impl Offer {
     const fn started(&self) -> Option<Timestamp> {
         match self.author {
             Author::Rollback(time) => time,
-            Author::User | Author::Set => self.spec.released,
+            Author::User | Author::Set | Author::Undo => self.spec.released,
         }
     }
 
@@ -164,8 +166,7 @@ impl Offer {
         // The sets of a hub on Kubernetes can be restored without its works.
         let has_earlier_set = spec.released <= applied.released
             && (spec.set_generation).is_some_and(|it| Some(it) < applied.set_generation);
-        let goes_too_far = self.is_rollback()
-            && (applied.backup_until).is_some_and(|it| self.started() <= Some(it));
+        let goes_too_far = (applied.backup_until).is_some_and(|it| self.started() <= Some(it));
         if applied.held.is_some() || applied.is_ahead || has_earlier_set || goes_too_far {
             return true;
         } else if spec.uid != applied.uid {
@@ -194,7 +195,7 @@ impl Offer {
         }
         let has_changed = applied.held.is_some() && applied.held != spec.manifests;
         match (self.author, spec.released.zip(self.threshold(applied))) {
-            (Author::Rollback(_), _) => false,
+            (Author::Rollback(_) | Author::Undo, _) => false,
             (_, Some((released, last))) => released > last,
             (Author::User, None) => has_changed || restore.and_then(Restore::generation).is_some(),
             (Author::Set, None) => has_changed,
@@ -387,7 +388,7 @@ mod tests {
     #[test]
     fn an_agent_that_has_missed_the_restore_learns_of_it_from_the_work() {
         let offers = [of_set(7, 2), of_set(8, 60), of_set(9, 2)].map(restored);
-        assert_eq!(decisions(&of_set(3, 3), offers), [Hold, Apply, Apply]);
+        assert_eq!(decisions(&of_set(3, 3), offers), [Hold, Apply, Hold]);
         let edited = restored(by_user(2, 9));
         assert_eq!(decisions(&by_user(3, 3), [edited]), [Apply]);
     }
@@ -417,6 +418,16 @@ mod tests {
             let expected = [Hold, Apply, Hold, Apply, Apply, Apply];
             assert_eq!(decisions(&applied, offers.map(alike)), expected);
         }
+    }
+
+    #[test]
+    fn an_undo_ends_no_hold() {
+        let undo = |generation, at| Offer {
+            author: Author::Undo,
+            ..restored(of_set(generation, at))
+        };
+        let offers = [undo(2, 60), restored(of_set(3, 70)), undo(4, 80)];
+        assert_eq!(decisions(&of_set(3, 3), offers), [Hold, Apply, Apply]);
     }
 
     #[test]

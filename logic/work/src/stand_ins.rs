@@ -18,6 +18,9 @@ use crate::manifest_config::ManifestConfigs;
 use crate::ownership::ObjectId;
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
 
+/// Annotation on a custom resource: the plural name of its resource, if the hub cannot guess that for OCM's agent.
+pub const RESOURCE_ANNOTATION: &str = "muster.dev/resource";
+
 fn marker() -> Value {
     let (group, resource) = STAND_INS_MARKER;
     json!({"group": group, "resource": resource, "name": "for-other-agents"})
@@ -28,7 +31,8 @@ fn resources(manifest: &Value, all: &[&Value]) -> BTreeSet<String> {
     let Gvk { group, kind, .. } = Gvk::of(manifest);
     let specs = all.iter().map(|it| &it["spec"]);
     let mut defining = specs.filter(|it| it["group"] == group && it["names"]["kind"] == kind);
-    if let Some(plural) = defining.find_map(|it| it["names"]["plural"].as_str()) {
+    let named = manifest["metadata"]["annotations"][RESOURCE_ANNOTATION].as_str();
+    if let Some(plural) = named.or_else(|| defining.find_map(|it| it["names"]["plural"].as_str())) {
         return [plural.to_owned()].into();
     }
     let singular = kind.to_lowercase();

@@ -15,6 +15,8 @@ use crate::keys::{Replacement, may_be_key};
 use crate::manifest_config::ManifestConfigs;
 use crate::ownership::ObjectId;
 use crate::protection::has_kept_values;
+use crate::protection::is_custom;
+use crate::stand_ins::RESOURCE_ANNOTATION;
 use crate::stand_ins::{identifiers, must_stay};
 use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION};
 use muster_contract::consent::{key_of, object_key};
@@ -144,8 +146,8 @@ pub fn key_refusal<'a>(
     ))
 }
 
-/// Returns the spec of a work that reads the objects of these manifests.
-pub fn spec(manifests: &[&Value]) -> Value {
+/// Returns the spec of a work that reads the objects of these manifests. `all` has the CRDs of their work.
+pub fn spec(manifests: &[&Value], all: &[&Value]) -> Value {
     let stub = |it: &&Value| {
         let mut metadata = it["metadata"].as_object().cloned().unwrap_or_default();
         metadata.retain(|field, _| field == "name" || field == "namespace");
@@ -161,7 +163,7 @@ pub fn spec(manifests: &[&Value]) -> Value {
     let record = json!({"name": RECORD, "path": record});
     let configs = manifests
         .iter()
-        .flat_map(|it| identifiers(it, &[]))
+        .flat_map(|it| identifiers(it, all))
         .map(|identifier| {
             json!({"resourceIdentifier": identifier, "updateStrategy": {"type": "ReadOnly"},
             "feedbackRules": [{"type": "JSONPaths", "jsonPaths": [path, record]}]})
@@ -170,7 +172,7 @@ pub fn spec(manifests: &[&Value]) -> Value {
         "manifestConfigs": configs.collect::<Value>()})
 }
 
-/// An object that exists.
+/// An object that exists, or that the agent has tried to write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Existing {
     /// Its kind, namespace and name.
@@ -179,22 +181,46 @@ pub struct Existing {
     pub is_foreign: bool,
     /// The names of the AppliedManifestWorks that own it. Each ends with the name of its work.
     pub records: Vec<String>,
+    /// Its resource, if the agent has tried that, because no stand-in has named it.
+    pub misnamed: Option<String>,
+}
+
+/// Explains why a work must not be written even for a takeover: no rule would keep one of its objects.
+pub fn misnamed_refusal(found: &[Existing]) -> Option<String> {
+    found.iter().find_map(|it| {
+        let (key, resource) = (&it.key, it.misnamed.as_ref()?);
+        Some(format!(
+            "the hub cannot guess the resource of {key}, so the agent would delete it with the set; \
+             give its manifest the annotation {RESOURCE_ANNOTATION}: {resource}"
+        ))
+    })
 }
 
 /// Returns the objects that exist, once the agent has looked.
 pub fn existing(status: &ManifestWorkStatus) -> Option<Vec<Existing>> {
     let entries = &status.resource_status.manifests;
+    let has_failed = |it: &ManifestCondition| {
+        find(&it.conditions, MANIFEST_APPLIED).is_some_and(|it| it.status != TRUE)
+    };
+    // Only an object whose type the cluster lacks is known not to exist before the agent has looked.
     let is_open = |it: &ManifestCondition| {
         find(&it.conditions, MANIFEST_AVAILABLE).is_none()
-            && find(&it.conditions, MANIFEST_APPLIED).is_none_or(|it| it.status == TRUE)
+            && !(has_failed(it) && it.resource_meta.resource.is_empty())
     };
     if entries.is_empty() || entries.iter().any(is_open) {
         return None;
     }
-    let is_there = |it: &&ManifestCondition| {
+    let is_there = |it: &ManifestCondition| {
         find(&it.conditions, MANIFEST_AVAILABLE).is_some_and(|it| it.status == TRUE)
     };
-    let all = entries.iter().filter(is_there).map(|it| {
+    let misnamed = |it: &ManifestCondition| {
+        let meta = &it.resource_meta;
+        let is_written = has_failed(it) && is_custom(&meta.group) && !meta.resource.is_empty();
+        is_written.then(|| meta.resource.clone())
+    };
+    let all = entries.iter();
+    let all = all.filter(|it| is_there(it) || misnamed(it).is_some());
+    let all = all.map(|it| {
         // With the gate RawFeedbackJsonString, several matches come as a list. Otherwise only the first.
         let texts = |name: &str| -> Option<Vec<String>> {
             let mut values = it.status_feedback.values.iter();
@@ -206,7 +232,49 @@ pub fn existing(status: &ManifestWorkStatus) -> Option<Vec<Existing>> {
             key: key_in_status(it),
             is_foreign: !texts(WRITER).is_some_and(|all| all.iter().any(|it| is_of_any_agent(it))),
             records: texts(RECORD).unwrap_or_default(),
+            misnamed: misnamed(it),
         }
     });
     Some(all.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_whose_stub_was_refused_may_exist() {
+        let found = |resource: &str, conditions: &[(&str, &str)]| {
+            let condition = |(kind, status): &(&str, &str)| {
+                json!({"type": kind, "status": status, "reason": "Checked", "message": "",
+                    "lastTransitionTime": "1970-01-01T00:00:00Z"})
+            };
+            let meta = json!({"ordinal": 0, "group": "a.org", "version": "v1", "kind": "Db",
+                "resource": resource, "namespace": "shop", "name": "one"});
+            let conditions: Value = conditions.iter().map(condition).collect();
+            let entry = json!({"resourceMeta": meta, "conditions": conditions});
+            let status = json!({"resourceStatus": {"manifests": [entry]}});
+            existing(&serde_json::from_str(&status.to_string()).unwrap())
+        };
+        let refused = ("Applied", "False");
+        assert_eq!(found("", &[refused]), Some(Vec::new()));
+        assert_eq!(found("datenbanken", &[refused]), None);
+        assert!(found("datenbanken", &[refused, ("Available", "True")]).unwrap()[0].is_foreign);
+        let absent = found("datenbanken", &[refused, ("Available", "False")]).unwrap();
+        let refusal = misnamed_refusal(&absent).unwrap();
+        assert!(refusal.ends_with("muster.dev/resource: datenbanken"));
+    }
+
+    #[test]
+    fn an_annotation_or_a_crd_names_a_resource() {
+        let plain = json!({"apiVersion": "a.org/v1", "kind": "Db", "metadata": {"name": "one"}});
+        let mut named = plain.clone();
+        named["metadata"]["annotations"] = json!({RESOURCE_ANNOTATION: "datenbanken"});
+        let crd =
+            json!({"spec": {"group": "a.org", "names": {"kind": "Db", "plural": "datenbanken"}}});
+        for spec in [spec(&[&named], &[]), spec(&[&plain], &[&crd])] {
+            let id = &spec["manifestConfigs"][0]["resourceIdentifier"];
+            assert_eq!(id["resource"], "datenbanken");
+        }
+    }
 }

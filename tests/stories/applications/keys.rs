@@ -452,6 +452,8 @@ async fn a_release_after_a_restore_brings_no_old_value_of_a_referenced_key(
     site.bed.back_up_etcd().await?;
     rotate(&site, "two").await?;
     key.has_data(json!({"password": TWO})).await?;
+    let later = object("v1", "ConfigMap", "later").to_string();
+    site.exits(0, APPLY, &joined(&[&input, &later])).await?;
 
     site.bed.stop_hub().await?;
     site.bed.restore_etcd().await?;
@@ -462,8 +464,8 @@ async fn a_release_after_a_restore_brings_no_old_value_of_a_referenced_key(
     let add = async |name: &str| {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"namespace": site.name, "name": name}});
-        let path = "/spec/manifestWorkTemplate/workload/manifests/-";
-        let patch = json!([{"op": "add", "path": path, "value": map}]);
+        let end = "/spec/manifestWorkTemplate/workload/manifests/-";
+        let patch = json!([{"op": "add", "path": end, "value": map}]);
         let line = format!("patch mwrs {} --type json -p {patch}", site.name);
         site.bed.kubectl(&line, "").await
     };
@@ -471,8 +473,21 @@ async fn a_release_after_a_restore_brings_no_old_value_of_a_referenced_key(
     is_protected(&site).await?;
     has_password(&site, TWO).await?;
 
-    // Once the hub has the present value, rotations count again.
+    // The new value goes out with the stable manifests, which are those of the backup.
+    site.exits(0, "rollout abort SET", "").await?;
+    reports(&site, "HeldAfterRestore").await?;
     rotate(&site, "two").await?;
+    eventually(LIMIT, "the hold of the rotation", || async {
+        let list = site.bed.kubectl("get manifestworks -n edge -o json", "");
+        let work = serde_json::from_str::<Value>(&list.await?)?["items"][0].take();
+        let applied = &work["status"]["conditions"][0];
+        has(&work["spec"].to_string(), &[TWO])?;
+        ensure!(applied["observedGeneration"] == work["metadata"]["generation"]);
+        has(&applied.to_string(), &["HeldAfterRestore"])
+    })
+    .await?;
+
+    // Once the hub has the present value, rotations count again.
     add("third").await?;
     let is_done = || site.exits(0, "rollout status SET --timeout 1m", "");
     eventually(LIMIT, "the release", is_done).await?;

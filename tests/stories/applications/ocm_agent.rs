@@ -418,7 +418,8 @@ async fn a_hub_on_kubernetes_surveys_with_stubs_that_no_cluster_accepts(
     app.apply(WAIT, &all).await?;
     app.live(&all[1]).appears().await?;
 
-    let stub = |it: &Value| muster_work::survey::spec(&[it])["workload"]["manifests"][0].take();
+    let stub =
+        |it: &Value| muster_work::survey::spec(&[it], &[])["workload"]["manifests"][0].take();
     let (rest, maps) = (
         app.bed.cluster().rest(),
         collection(&all[0], &app.namespace),

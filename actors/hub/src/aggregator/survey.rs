@@ -82,15 +82,17 @@ pub(super) async fn check(
         }
     }
     let own_record = format!("-{}", key.name);
+    let whole = new["workload"]["manifests"].as_array();
+    let whole: Vec<_> = whole.into_iter().flatten().collect();
     for manifests in survey::unknown(&old, &unapplied, &new).chunks(survey::OBJECTS_PER_WORK) {
         let id = format!("{:016x}", rand::random::<u64>());
-        let mut work = carrier::work(Purpose::DryRun(0), &id, &survey::spec(manifests));
+        let mut work = carrier::work(Purpose::DryRun(0), &id, &survey::spec(manifests, &whole));
         (work.labels_mut()).insert(PROTECT_DATA_LABEL.to_owned(), "true".to_owned());
         let api = carriers::api(client.clone(), Some(&key.cluster));
         let Reply::Answered(found) = carriers::exchange(api, work, TIMEOUT, answer).await? else {
             return Err(WriteError::Unsurveyed);
         };
-        if let Some(refusal) = survey::refusal(&found) {
+        if let Some(refusal) = survey::misnamed_refusal(&found).or(survey::refusal(&found)) {
             return Err(WriteError::Foreign(refusal));
         }
         if found.is_empty() {

@@ -72,7 +72,9 @@ impl Controller {
         let is_spec = Some(id) == self.spec_id();
         // An agent takes this for a user's word, which ends the hold after a restore.
         let is_ordered = !delivery.is_rollback || delivery.is_undo;
-        let started = (earlier.is_none()).then(|| Provenance::start_of(&view.metadata));
+        let is_asked_for = delivery.is_undo || is_ordered && !set.has_stand_in();
+        let started =
+            (earlier.is_none() && is_asked_for).then(|| Provenance::start_of(&view.metadata));
         let created = view.metadata.creation_timestamp.as_ref().map(|it| it.0);
         let soaks = earlier.is_none() && !delivery.is_rollback;
         let soak = soaks.then(|| set.min_success_time(cluster));
@@ -88,11 +90,7 @@ impl Controller {
             failure: delivery.failure.clone(),
             min_success_time: (compiled.config.checks_health)
                 .then_some(soak.unwrap_or(Duration::ZERO)),
-            released: started
-                .flatten()
-                .filter(|_| is_ordered)
-                .or(delivery.released)
-                .or(created),
+            released: started.flatten().or(delivery.released).or(created),
             set_generation: view
                 .metadata
                 .generation

@@ -392,7 +392,7 @@ impl ReplicaSet {
     }
 
     /// Returns whether the current release goes on instead of a spec that has failed or was undone.
-    pub(super) fn has_stand_in(&self) -> bool {
+    pub(crate) fn has_stand_in(&self) -> bool {
         self.policy.is_barred && !self.policy.is(State::Failed)
     }
 

@@ -114,7 +114,10 @@ async fn probe(client: &Client, clusters: &BTreeSet<String>) -> BTreeSet<String>
     let id = format!("{:016x}", rand::random::<u64>());
     let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"namespace": "default", "name": "muster-survey"}});
-    let (spec, name) = (survey::spec(&[&manifest]), Purpose::DryRun(0).name(&id));
+    let (spec, name) = (
+        survey::spec(&[&manifest], &[]),
+        Purpose::DryRun(0).name(&id),
+    );
     let (id, spec, name) = (id.as_str(), &spec, name.as_str());
     let started = stream::iter(clusters).map(|cluster| async move {
         let is_known = has_other_agent(client, cluster).await;

@@ -144,9 +144,9 @@ async fn blocker(
     } else {
         FIRST_ANSWER
     };
-    let mut found = Vec::new();
+    let (mut found, whole): (_, Vec<_>) = (Vec::new(), new.iter().collect());
     for manifests in added.chunks(survey::OBJECTS_PER_WORK) {
-        match ask(target, cluster, &survey::spec(manifests), timeout).await {
+        match ask(target, cluster, &survey::spec(manifests, &whole), timeout).await {
             Answer::Existing(all) => found.extend(all),
             Answer::Silence if !is_other => return None,
             Answer::Silence | Answer::Unfinished if takes_over => {
@@ -162,7 +162,8 @@ async fn blocker(
             }
         }
     }
-    if let Some(refusal) = survey::refusal(&found).filter(|_| !takes_over) {
+    let foreign = survey::refusal(&found).filter(|_| !takes_over);
+    if let Some(refusal) = survey::misnamed_refusal(&found).or(foreign) {
         return Some(refusal);
     }
     let mut at_risk = added.iter().filter(is_key);

@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use kube::core::ObjectMeta;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::work::ManifestWorkStatus;
-use muster_contract::annotations::HOOK_EVENT_ANNOTATION;
+use muster_contract::annotations::{HOOK_EVENT_ANNOTATION, RELEASED_ANNOTATION};
 use muster_work::apply::raw_spec_hash;
 use serde_json::{Value, json};
 
@@ -68,6 +68,7 @@ pub(super) struct Work {
     pub(super) facts: WorkFacts,
     pub(super) content: Content,
     pub(super) hook_event: Option<String>,
+    pub(super) released: Option<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -381,6 +382,7 @@ pub(super) fn with_spec(
     let annotations: BTreeMap<_, _> = annotations.collect();
     let origin = Stamp::origin(Some(&annotations), raw_spec_hash(Some(&new.spec)));
     let hook_event = annotations.get(HOOK_EVENT_ANNOTATION).cloned();
+    let released = annotations.get(RELEASED_ANNOTATION).cloned();
     let metadata = ObjectMeta {
         generation: Some(old.map_or(1, |it| it.facts.generation + 1)),
         labels: Some(labels),
@@ -407,5 +409,6 @@ pub(super) fn with_spec(
         facts,
         content,
         hook_event,
+        released,
     }
 }

@@ -133,6 +133,26 @@ fn an_undo_passes_the_gate_in_the_order_of_a_rollback_and_is_not_undone_by_accid
 }
 
 #[test]
+fn a_rollback_and_a_rotation_tell_an_agent_when_their_manifests_were_asked_for() {
+    let mut hub = gated();
+    hub.complete();
+    let released = |hub: &Hub| hub.api.works[&key("a")].released.clone();
+    let first = released(&hub);
+    hub.wait(60);
+    hub.rotate();
+    hub.complete();
+    hub.roll_out(NEWER);
+    assert_eq!(hub.succeed(), "a");
+    hub.abort(true);
+    hub.finish();
+    assert!(first.is_some() && hub.image("a") == NEW);
+    assert_eq!(released(&hub), first);
+    hub.rotate();
+    hub.finish();
+    assert_eq!((released(&hub), hub.passwords()[0]), (first, 3));
+}
+
+#[test]
 fn an_undo_keeps_the_present_value_of_a_secret() {
     let mut hub = gated();
     hub.complete();

@@ -83,7 +83,16 @@ impl ReplicaSet {
             Some(_) => all.get(mark.release),
             None => Some(&all.current),
         });
-        delivery.released = release.and_then(|it| it.time);
+        // A rotation or a restart is no order for other manifests than the spec's. They may be a backup's.
+        let is_repeat = revision.is_some() || self.has_stand_in();
+        let origin = |own: &Release| {
+            let all = releases.into_iter().flat_map(Releases::all);
+            let alike = all.filter(|it| is_repeat && it.manifests == own.manifests);
+            let undone = alike.clone().filter(|it| it.undo.is_some());
+            let undone = undone.map(|it| it.time).max();
+            (undone.or(alike.map(|it| it.time).min())).unwrap_or(own.time)
+        };
+        delivery.released = release.and_then(origin);
         delivery.is_undo = release.is_some_and(|it| it.undo.is_some());
         let hash = earlier.map(|it| it.hash).or_else(|| self.template_hash());
         match (work, releases.zip(release)) {
