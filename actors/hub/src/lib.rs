@@ -24,6 +24,7 @@ mod pending_deletions;
 mod placement_resolver;
 mod queries;
 mod registration;
+mod right_of_way;
 mod room;
 mod router;
 mod set_messages;

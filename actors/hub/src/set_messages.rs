@@ -17,6 +17,7 @@ use muster_fleet::rollout::WindowState;
 use muster_fleet::teams::TeamRules;
 use tokio::sync::watch;
 
+use crate::right_of_way::RightOfWay;
 use crate::uptime::Uptime;
 use crate::views::ObjectName;
 
@@ -28,6 +29,7 @@ pub(super) type ValuesByCluster = watch::Receiver<HashMap<ClusterName, Arc<Clust
 pub(super) struct Shared {
     pub(super) values: ValuesByCluster,
     pub(super) uptime: watch::Receiver<Uptime>,
+    pub(super) right_of_way: watch::Sender<RightOfWay>,
     pub(super) successors: Recipient<FindSuccessors>,
     pub(super) wanted: Recipient<FindWanted>,
 }

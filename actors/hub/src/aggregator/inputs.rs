@@ -4,17 +4,27 @@ use std::time::Duration;
 
 use actix::Context;
 use jiff::Timestamp;
+use kube::api::ObjectMeta;
 use muster_api::{conditions, constants as names};
 use muster_contract::freeze::Freeze;
 use muster_fleet::controller::{Controller, Input, Lane, Notice, SetView, Surroundings};
+use muster_fleet::release::PROVENANCE_ANNOTATION;
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::{Holds, Peaks};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::state::{Listing, Reconcile, ReplicaSetAggregator};
 
 /// How long a changed Secret waits for the rest of its commit. A GitOps tool applies the set last.
 const SECRET_DELAY: Duration = Duration::from_secs(3);
+
+/// Returns what differs after each change that gives a set new works to write.
+fn last_change(set: &ObjectMeta) -> (Option<i64>, [Option<&String>; 2]) {
+    let keys = [PROVENANCE_ANNOTATION, names::FAILED_ANNOTATION];
+    let values = keys.map(|key| set.annotations.as_ref()?.get(key));
+    (set.generation, values)
+}
 
 impl ReplicaSetAggregator {
     /// Calls the controller with the time and the values of the clusters.
@@ -96,6 +106,9 @@ impl ReplicaSetAggregator {
         let annotations = meta.annotations.as_ref();
         if known.is_none_or(|it| it.metadata.annotations != meta.annotations) {
             self.lookups.freezing.on_set = Freeze::read(annotations);
+        }
+        if known.is_some_and(|it| last_change(&it.metadata) != last_change(meta)) {
+            self.changed = Instant::now();
         }
         if known.is_none() {
             self.status.stored = view.status.clone();

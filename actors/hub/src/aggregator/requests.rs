@@ -16,8 +16,8 @@ use tracing::{debug, info, warn};
 
 use super::state::{Listing, Reconcile, ReplicaSetAggregator, Reply};
 use super::{parts, revisions, secrets, work_requests};
-use crate::metrics;
 use crate::write_error::WriteError;
+use crate::{metrics, right_of_way};
 
 /// The names of a write in the metrics.
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +33,7 @@ impl ReplicaSetAggregator {
         while let Some(lane) = self.retries.take_due() {
             self.take(Input::Retry(lane));
         }
-        for request in self.control(Controller::requests) {
+        for request in self.due_requests(ctx) {
             self.start_request(request, ctx);
         }
         let failed = self.controller.failed_writes();
@@ -47,6 +47,21 @@ impl ReplicaSetAggregator {
                 None => self.timers.retry.cancel(ctx),
             }
         }
+    }
+
+    /// Asks the controller, which makes way for a busy set that has changed later.
+    fn due_requests(&mut self, ctx: &mut Context<Self>) -> Vec<Request> {
+        let (changed, now) = (self.changed, Instant::now());
+        let makes_way = self.shared.right_of_way.borrow().holds_back(changed, now);
+        self.controller.make_way(makes_way);
+        let requests = self.control(Controller::requests);
+        if makes_way && self.is_writing_works() && !self.timers.way.is_set() {
+            // Its only write may hang.
+            (self.timers.way).set(ctx, right_of_way::HOLD, Self::reconcile);
+        } else if !requests.is_empty() && self.controller.has_filled_its_slots() {
+            (self.shared.right_of_way).send_modify(|it| it.claim(changed, now));
+        }
+        requests
     }
 
     fn start_request(&mut self, request: Request, ctx: &mut Context<Self>) {

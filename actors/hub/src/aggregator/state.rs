@@ -42,6 +42,8 @@ pub struct ReplicaSetAggregator {
     /// Decides what to write.
     pub(super) controller: Controller,
     pub(super) shared: Shared,
+    /// When the set has last got another spec or release, or has failed.
+    pub(super) changed: Instant,
     /// What the set has yet to add to a store with a budget.
     pub(super) claim: Option<Claim>,
     pub(super) lookups: Lookups,
@@ -211,6 +213,8 @@ pub(super) struct Timers {
     pub(super) presence: Timer,
     /// Fires when clusters that wait for room are due another check.
     pub(super) room: Timer,
+    /// Fires when the set may no longer have to make way for another.
+    pub(super) way: Timer,
 }
 
 /// What follows each response and timer. As a trait, it lets the steps of a reconcile ask for the
@@ -241,6 +245,7 @@ impl ReplicaSetAggregator {
         Self {
             controller: Controller::new(&id.namespace, &id.name, settings),
             shared,
+            changed: Instant::now(),
             claim: deps.room.clone().map(Claim::new),
             lookups: Lookups::default(),
             retries: Retries::default(),

@@ -51,7 +51,7 @@ impl ReplicaSetAggregator {
         }
     }
 
-    fn is_writing_works(&self) -> bool {
+    pub(super) fn is_writing_works(&self) -> bool {
         self.controller.in_flight().len() > 1
     }
 

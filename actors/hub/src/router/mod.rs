@@ -82,6 +82,7 @@ impl Supervised for ReplicaSets {
         fresh.clusters = std::mem::take(&mut self.clusters);
         fresh.values = std::mem::take(&mut self.values);
         fresh.uptime = self.uptime.clone();
+        fresh.right_of_way = self.right_of_way.clone();
         fresh.offline = Arc::clone(&self.offline);
         fresh.windows.states = Arc::clone(&self.windows.states);
         fresh.paused = std::mem::take(&mut self.paused);

@@ -58,6 +58,7 @@ impl ReplicaSets {
             Shared {
                 values: self.values.reader(),
                 uptime: self.uptime.subscribe(),
+                right_of_way: self.right_of_way.clone(),
                 successors: ctx.address().recipient(),
                 wanted: ctx.address().recipient(),
             },

@@ -24,6 +24,7 @@ use crate::aggregator::ReplicaSetAggregator;
 use crate::known_keys::KnownKeys;
 use crate::managed_clusters::ClusterView;
 use crate::pending_deletions::DeletionTracker;
+use crate::right_of_way::RightOfWay;
 use crate::set_messages::{SetUpdate, UpdateKey};
 use crate::uptime::Uptime;
 use crate::views::ObjectName;
@@ -73,6 +74,7 @@ pub struct ReplicaSets {
     pub(super) offline_timer: Timer,
     pub(super) windows: Windows,
     pub(super) uptime: watch::Sender<Uptime>,
+    pub(super) right_of_way: watch::Sender<RightOfWay>,
     /// The counts of clusters by state.
     pub(super) census: TransientGauges,
     pub(super) census_timer: Timer,
@@ -110,6 +112,7 @@ impl ReplicaSets {
             offline_timer: Timer::default(),
             windows: Windows::default(),
             uptime: watch::Sender::new(Uptime::new(Timestamp::now())),
+            right_of_way: watch::Sender::default(),
             census: TransientGauges::default(),
             census_timer: Timer::default(),
             outbox: Outbox::default(),

@@ -107,7 +107,9 @@ pub(super) struct Revisions {
 pub(super) struct Works {
     /// The works that are being written, each with the revision of its new spec.
     pub(super) in_flight: HashMap<WorkKey, Option<RevisionId>>,
-    /// Those of them that were deleted meanwhile. Their response may be older than that.
+    /// Whether it writes only one at a time.
+    pub(super) makes_way: bool,
+    /// Those of `in_flight` that were deleted meanwhile. Their response may be older than that.
     pub(super) gone_in_flight: HashSet<WorkKey>,
     /// The works whose next version counts even if it is older than the known one.
     pub(super) relisted: HashSet<WorkKey>,

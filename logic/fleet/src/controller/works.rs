@@ -21,10 +21,25 @@ use crate::replicaset::{Delivery, RemovalCause, RemovalOrder, WorkAction, WorkFa
 const MAX_IN_FLIGHT: usize = 32;
 
 impl Controller {
+    /// Has it write one work at a time, or as many as usual.
+    pub const fn make_way(&mut self, makes_way: bool) {
+        self.works.makes_way = makes_way;
+    }
+
+    /// Returns whether it has as many writes under way as a set may have.
+    pub fn has_filled_its_slots(&self) -> bool {
+        self.works.in_flight.len() >= MAX_IN_FLIGHT
+    }
+
     /// Fills the free slots with the writes of one cluster after another. Retries come last,
     /// so that failing clusters cannot starve the others.
     pub(super) fn plan_works(&mut self, around: Surroundings<'_>, requests: &mut Vec<Request>) {
-        while self.works.in_flight.len() < MAX_IN_FLIGHT {
+        let slots = if self.works.makes_way {
+            1
+        } else {
+            MAX_IN_FLIGHT
+        };
+        while self.works.in_flight.len() < slots {
             let mut actions = self.set.take_actions(1);
             let mut retried = None;
             if actions.is_empty() {
