@@ -98,7 +98,10 @@ pub(crate) fn collection(object: &Value, namespace: &str) -> String {
     let namespace = object["metadata"]["namespace"]
         .as_str()
         .unwrap_or(namespace);
-    let resource = format!("{}s", kind.to_lowercase());
+    let resource = match kind {
+        "Mouse" => "mice".to_owned(),
+        _ => format!("{}s", kind.to_lowercase()),
+    };
     match kind {
         "ClusterRole" | "CustomResourceDefinition" | "ValidatingWebhookConfiguration" => {
             format!("/{root}/{api}/{resource}")

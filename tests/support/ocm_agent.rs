@@ -294,7 +294,8 @@ impl State {
         path: &str,
         strategy: &Value,
     ) -> Result<bool> {
-        let exists = self.spoke.get(path).await?.code == 200;
+        let live = self.spoke.get(path).await?;
+        let exists = live.code == 200;
         let answer = match text(strategy, "type") {
             "ReadOnly" => return Ok(true),
             "CreateOnly" if exists => return Ok(true),
@@ -306,7 +307,12 @@ impl State {
                     .send(Method::PATCH, &path, type_, Some(manifest))
                     .await?
             }
-            _ if exists => self.spoke.put(path, manifest).await?,
+            _ if exists => {
+                let mut update = manifest.clone();
+                update["metadata"]["resourceVersion"] =
+                    live.ok()?["metadata"]["resourceVersion"].take();
+                self.spoke.put(path, &update).await?
+            }
             _ => {
                 // The server takes this name from the program of OCM's agent.
                 let collection = format!("{collection}?fieldManager=work");

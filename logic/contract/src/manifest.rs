@@ -110,7 +110,7 @@ impl ParsedManifest {
         if json.trim().is_empty() {
             return Err(ManifestError::Empty);
         }
-        let object: Value = serde_json::from_str(json).map_err(|error| {
+        let mut object: Value = serde_json::from_str(json).map_err(|error| {
             let text = error.to_string();
             // serde_json exposes this case only through its message.
             if text.starts_with("recursion limit exceeded") {
@@ -127,6 +127,7 @@ impl ParsedManifest {
             Value::Number(_) => return Err(ManifestError::NotAnObject("number")),
             Value::Bool(_) => return Err(ManifestError::NotAnObject("bool")),
         }
+        crate::safeguard::unseal(&mut object);
         let manifest = Self { ordinal, object };
         if manifest.gvk().kind.is_empty() {
             return Err(ManifestError::NoKind(excerpt(json)));

@@ -14,6 +14,7 @@ use muster_api::Condition;
 use muster_api::conditions::find;
 use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{DeleteOption, DeletePropagationPolicyType, ManifestWorkStatus};
+use serde_json::Value;
 
 use crate::extensions::{self, STAND_INS};
 
@@ -72,6 +73,30 @@ impl Safeguard {
         } else {
             self
         }
+    }
+}
+
+/// Marks a [sealed](seal) manifest.
+const SEAL: (&str, i64) = ("deletionGracePeriodSeconds", 12_345);
+
+/// Makes a cluster refuse each write of a manifest as it is. OCM's agent tries one in spite of `ReadOnly`
+/// if the hub has guessed the name of the resource wrongly.
+///
+/// A cluster creates no object with a version, and lets no update set a grace period. Invalid metadata
+/// would not do, because a hub on Kubernetes checks that of a manifest.
+pub fn seal(manifest: &mut Value) {
+    if let Some(Value::Object(metadata)) = manifest.get_mut("metadata") {
+        metadata.entry("resourceVersion").or_insert("1".into());
+        metadata.insert(SEAL.0.to_owned(), SEAL.1.into());
+    }
+}
+
+/// Undoes [`seal`].
+pub fn unseal(manifest: &mut Value) {
+    if let Some(Value::Object(metadata)) = manifest.get_mut("metadata")
+        && metadata.get(SEAL.0).is_some_and(|it| it == SEAL.1)
+    {
+        metadata.retain(|field, it| field != SEAL.0 && (field != "resourceVersion" || it != "1"));
     }
 }
 

@@ -7,8 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::work::{ManifestConfigOption, UpdateStrategy, UpdateStrategyType};
+use muster_contract::consent::key_of;
 use muster_contract::entries::STAND_INS_MARKER;
 use muster_contract::manifest::Gvk;
+use muster_contract::safeguard::seal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -213,6 +215,45 @@ pub fn add(
         spec["deleteOption"]["propagationPolicy"] = "SelectivelyOrphan".into();
         spec["deleteOption"]["selectivelyOrphans"] = json!({"orphaningRules": rules});
     }
+}
+
+/// Returns whether the hub may be wrong about the resource of a manifest.
+pub fn may_be_misnamed(manifest: &Value) -> bool {
+    is_custom(Gvk::of(manifest).group)
+}
+
+/// [Seals](seal) the manifests of a spec that the stand-in for `ReadOnly` may not match.
+pub fn seal_misnamed(spec: &mut Value) {
+    let manifests = spec.pointer_mut("/workload/manifests");
+    let all = manifests.and_then(Value::as_array_mut).into_iter();
+    all.flatten()
+        .filter(|it| may_be_misnamed(it))
+        .for_each(seal);
+}
+
+/// Lets the `spec` of a rollback write the keys whose values the `failed` spec was asked to replace.
+/// Returns whether that changes it.
+pub fn restore_keys(failed: &Value, spec: &mut Value) -> bool {
+    let manifests = |spec: &Value| {
+        let all = spec["workload"]["manifests"].as_array().into_iter();
+        let keys = all.flatten().filter(|it| may_be_key(it));
+        keys.cloned().collect::<Vec<_>>()
+    };
+    let mut replaced = manifests(failed);
+    replaced.retain(|it| Replacement::of(it) == Replacement::Any);
+    let replaced: BTreeSet<_> = replaced.iter().map(key_of).collect();
+    let mut keys = manifests(spec);
+    keys.retain(|it| replaced.contains(&key_of(it)) && !has_kept_values(it));
+    let keys: Vec<_> = keys.iter().flat_map(|it| identifiers(it, &[])).collect();
+    let Some(Value::Array(entries)) = spec.get_mut("manifestConfigs") else {
+        return false;
+    };
+    let (before, mut is_stand_in) = (entries.len(), false);
+    entries.retain(|it| {
+        is_stand_in |= it["resourceIdentifier"] == marker();
+        !is_stand_in || !keys.contains(&it["resourceIdentifier"])
+    });
+    entries.len() < before
 }
 
 /// Stamps the workloads whose strategy brings a new annotation to the object.

@@ -21,6 +21,7 @@ use crate::stand_ins::{identifiers, must_stay};
 use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION};
 use muster_contract::consent::{key_of, object_key};
 use muster_contract::manifest::Gvk;
+use muster_contract::safeguard::seal;
 
 /// The name of the value that has the first field manager of an object.
 const WRITER: &str = "writer";
@@ -151,12 +152,10 @@ pub fn spec(manifests: &[&Value], all: &[&Value]) -> Value {
     let stub = |it: &&Value| {
         let mut metadata = it["metadata"].as_object().cloned().unwrap_or_default();
         metadata.retain(|field, _| field == "name" || field == "namespace");
-        // If the hub has guessed the resource name wrongly, `ReadOnly` does not match and the agent
-        // writes the stub. A cluster creates no object with a version, and lets no update set a grace
-        // period. Invalid metadata would not do, because a hub on Kubernetes checks that of a manifest.
-        metadata.insert("resourceVersion".to_owned(), "1".into());
-        metadata.insert("deletionGracePeriodSeconds".to_owned(), 12_345.into());
-        json!({"apiVersion": it["apiVersion"], "kind": it["kind"], "metadata": metadata})
+        let mut stub =
+            json!({"apiVersion": it["apiVersion"], "kind": it["kind"], "metadata": metadata});
+        seal(&mut stub);
+        stub
     };
     let path = json!({"name": WRITER, "path": ".metadata.managedFields[0].manager"});
     let record = r#".metadata.ownerReferences[?(@.kind=="AppliedManifestWork")].name"#;

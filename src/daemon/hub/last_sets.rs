@@ -6,16 +6,20 @@ use std::path::{Path, PathBuf};
 
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_apiserver::ApiServer;
+use muster_fleet::release::Provenance;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// It has a line for each set: `namespace/name`, and its state. Earlier releases noted no state.
 const FILE: &str = "store-sets";
 
-/// Returns what changes with the spec of a set, and with the values of its Secrets.
+/// Returns what changes with the spec of a set, and with the values of its Secrets. After a restore, a
+/// generation can come again with another spec, but not with the same time.
 fn state(metadata: &Value) -> String {
     let secrets = &metadata["annotations"]["muster.dev/secretSnapshots"];
-    json!([metadata["uid"], metadata["generation"], secrets]).to_string()
+    let annotations = BTreeMap::deserialize(&metadata["annotations"]).ok();
+    let started = Provenance::read(annotations.as_ref()).and_then(|it| it.time);
+    json!([metadata["uid"], metadata["generation"], secrets, started]).to_string()
 }
 
 /// How a set in a backup relates to what the hub last had.
@@ -50,7 +54,10 @@ impl LastSets {
         let field = |name: &str| metadata[name].as_str().unwrap_or_default();
         let name = format!("{}/{}", field("namespace"), field("name"));
         match self.0.remove(&name) {
-            Some(Some(last)) if last == state(metadata) => Comparison::Same,
+            // The state in the file of 0.5 ends before the time.
+            Some(Some(last)) if state(metadata).starts_with(last.trim_end_matches(']')) => {
+                Comparison::Same
+            }
             Some(None) => Comparison::Unknown(name),
             Some(Some(_)) | None => Comparison::Changed(name),
         }
@@ -125,7 +132,9 @@ mod tests {
     fn a_set_differs_by_its_generation_and_is_unknown_in_the_file_of_an_earlier_release() {
         let set = |name, generation| json!({"namespace": "a", "name": name, "uid": "u", "generation": generation});
         let (dir, second) = (tempfile::tempdir().unwrap(), state(&set("", 2)));
-        let text = format!("a/same {second}\na/changed {second}\na/old\na/lost {second}");
+        let text = format!(
+            "a/same {second}\na/changed {second}\na/old\na/lost {second}\na/again {second}"
+        );
         std::fs::write(dir.path().join(FILE), text).unwrap();
         let mut last = LastSets::read(dir.path()).unwrap();
         assert_eq!(last.take(&set("same", 2)), Comparison::Same);
@@ -137,6 +146,10 @@ mod tests {
             last.take(&set("old", 1)),
             Comparison::Unknown("a/old".to_owned())
         );
+        let mut again = set("again", 2);
+        again["annotations"] =
+            json!({"muster.dev/changed-by": r#"{"time":"2027-01-01T00:00:00Z"}"#});
+        assert_eq!(last.take(&again), Comparison::Changed("a/again".to_owned()));
         assert_eq!(last.into_names(), ["a/lost"]);
     }
 

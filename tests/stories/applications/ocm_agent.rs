@@ -5,14 +5,15 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::data::uid;
+use super::data::{DEFINITIONS, uid};
 use super::fixture::{App, WAIT, has};
 use super::keys::database;
 use super::leaving::write;
 use crate::support::bed::{EDGE, HubKind};
 use crate::support::live::LIMIT;
 use crate::support::manifests::{
-    annotated, bulk, claim, collection, config_map, deployment, documents, object, secret,
+    annotated, bulk, claim, collection, config_map, definition, deployment, documents, object,
+    secret,
 };
 use crate::support::ocm_agent::OcmAgent;
 use crate::support::{Servers, Story, eventually};
@@ -40,6 +41,8 @@ pub(super) fn stories() -> Vec<Story> {
         a_deletion_right_after_a_switch_back_keeps_data,
         a_deletion_before_the_first_report_after_a_switch_back_keeps_data,
         a_release_is_judged_after_a_switch_there_and_back,
+        no_work_writes_an_object_whose_resource_the_hub_cannot_guess,
+        a_rollback_restores_a_replaced_key_and_names_an_added_one,
     ]
 }
 
@@ -516,4 +519,81 @@ async fn a_release_is_judged_after_a_switch_there_and_back(servers: Arc<Servers>
         has(&set, &[&format!("Deployment {}/web", app.namespace)])
     })
     .await
+}
+
+async fn no_work_writes_an_object_whose_resource_the_hub_cannot_guess(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let app = App::start(&servers).await?;
+    let group = format!("{}.example.com", app.namespace);
+    let mut crd = definition(
+        &group,
+        &json!({"type": "object", "properties": {"data": {"type": "string"}}}),
+    );
+    crd["metadata"]["name"] = format!("mice.{group}").into();
+    crd["spec"]["names"] = json!({"kind": "Mouse", "plural": "mice"});
+    app.bed.live(DEFINITIONS, "").create(&crd).await?;
+    let mouse = |name: &str, data: &str| {
+        let mut mouse = object(&format!("{group}/v1"), "Mouse", name);
+        mouse["data"] = data.into();
+        mouse
+    };
+    let (stranger, own) = (mouse("stranger", "theirs"), mouse("own", "mine"));
+    let live = app.live(&stranger);
+    eventually(LIMIT, "the CRD", || live.create_as("kubectl", &stranger)).await?;
+
+    // muster's agent gets the same first work, and sees the manifest as it was written.
+    app.apply(WAIT, std::slice::from_ref(&own)).await?;
+    app.live(&own).has_data(json!("mine")).await?;
+    app.bed.exits(0, "diff app -f -", &own.to_string()).await?;
+    app.bed.exits(0, "delete app --yes", "").await?;
+
+    let (app, _agent) = switch(app).await?;
+    let is_refused = async || {
+        eventually(LIMIT, "the refusal", || async {
+            let set = app.bed.kubectl("get mwrs app -o json", "").await?;
+            has(&set, &["muster.dev/resource: mice"])
+        })
+        .await
+    };
+    write(&app, &[EDGE], &[mouse("stranger", "mine")], json!([])).await?;
+    is_refused().await?;
+    ensure!(live.get().await?["data"] == "theirs");
+
+    // No rule would keep it, so a takeover does not help.
+    let always = r#"patch mwrs app --type merge -p {"spec":{"adoptionPolicy":"Always"}}"#;
+    app.bed.kubectl(always, "").await?;
+    let wait = "rollout status app --timeout 8s";
+    app.bed.exits(3, wait, "").await?;
+    is_refused().await?;
+    let named = annotated(mouse("stranger", "mine"), "muster.dev/resource", "mice");
+    write(&app, &[EDGE], &[named], json!([])).await?;
+    live.has_data(json!("mine")).await?;
+    app.bed.exits(0, "delete app", "").await?;
+    uid(&live).await.map(drop)
+}
+
+async fn a_rollback_restores_a_replaced_key_and_names_an_added_one(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let chart = |password, web| vec![secret("db", password), claim("data"), database(), web];
+    app.apply(WAIT, &chart("one", deployment("web", "web:1")))
+        .await?;
+    let mut bad = deployment("web", "web:2");
+    bad["spec"]["minReadySeconds"] = 500.into();
+    let with_token = |web| [chart("two", web), vec![secret("token", "a")]].concat();
+    let line =
+        "apply app -f - --replace-secret db --wait --progress-deadline 15s --min-success-time 0s";
+    let printed = (app.bed.exits(3, line, &documents(&with_token(bad)))).await?;
+    has(&printed, &["rolled back to revision 1"])?;
+    let key = app.live(&secret("db", ""));
+    key.has_data(json!({"password": "b25l"})).await?;
+
+    let good = documents(&with_token(deployment("web", "web:3")));
+    let printed = app.bed.exits(1, line, &good).await?;
+    has(&printed, &["--keep-values token"])?;
+    let line = format!("{line} --keep-values token");
+    app.bed.exits(0, &line, &good).await?;
+    key.has_data(json!({"password": "dHdv"})).await.map(drop)
 }

@@ -12,7 +12,9 @@ use muster_contract::conditions::notes::EXTENSIONS;
 use muster_contract::consent::key_of;
 use muster_contract::query::carrier::{self, Purpose};
 use muster_contract::safeguard::Safeguard;
+use muster_fleet::controller::{Rendered, WorkTemplate};
 use muster_fleet::replicaset::WorkKey;
+use muster_work::stand_ins::may_be_misnamed;
 use muster_work::survey::{self, Existing};
 use serde::Deserialize;
 use serde_json::Value;
@@ -52,16 +54,18 @@ async fn elsewhere(
     Ok(keys)
 }
 
-/// Fails if `spec` adds an object to a work which exists already, and belongs to no work or is a key
+/// Fails if the `rendered` spec adds an object to a work which exists already, and belongs to no work or is a key
 /// that the set does not have. A rollback brings only what the work has had, and must not drop what a
-/// takeover has brought.
+/// takeover has brought. Unless the set `is_guarded`, only a resource that no rule would keep counts.
 pub(super) async fn check(
     client: &Client,
     key: &WorkKey,
     owner: &str,
-    spec: &RawValue,
-    goes_back: bool,
+    template: &WorkTemplate,
+    rendered: &mut Rendered,
+    is_guarded: bool,
 ) -> Result<(), WriteError> {
+    let goes_back = template.goes_back;
     let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &key.cluster);
     let work = works.get_opt(&key.name).await?;
     let work = work.filter(has_written);
@@ -74,7 +78,10 @@ pub(super) async fn check(
     let status = serde_json::from_str(status.as_deref().map_or("{}", RawValue::get))?;
     let unapplied = survey::unapplied(&status);
     let old: Value = serde_json::from_str(old.as_deref().map_or("{}", RawValue::get))?;
-    let new: Value = serde_json::from_str(spec.get())?;
+    if template.follows_failure {
+        template.restore_keys(&old, rendered)?;
+    }
+    let new: Value = serde_json::from_str(rendered.spec.get())?;
     if leaves_takeover {
         let moved = elsewhere(&works, key, owner).await?;
         if let Some(refusal) = survey::rollback_refusal(&old, &new, &moved) {
@@ -84,7 +91,9 @@ pub(super) async fn check(
     let own_record = format!("-{}", key.name);
     let whole = new["workload"]["manifests"].as_array();
     let whole: Vec<_> = whole.into_iter().flatten().collect();
-    for manifests in survey::unknown(&old, &unapplied, &new).chunks(survey::OBJECTS_PER_WORK) {
+    let mut unknown = survey::unknown(&old, &unapplied, &new);
+    unknown.retain(|it| is_guarded || may_be_misnamed(it));
+    for manifests in unknown.chunks(survey::OBJECTS_PER_WORK) {
         let id = format!("{:016x}", rand::random::<u64>());
         let mut work = carrier::work(Purpose::DryRun(0), &id, &survey::spec(manifests, &whole));
         (work.labels_mut()).insert(PROTECT_DATA_LABEL.to_owned(), "true".to_owned());
@@ -92,7 +101,8 @@ pub(super) async fn check(
         let Reply::Answered(found) = carriers::exchange(api, work, TIMEOUT, answer).await? else {
             return Err(WriteError::Unsurveyed);
         };
-        if let Some(refusal) = survey::misnamed_refusal(&found).or(survey::refusal(&found)) {
+        let foreign = survey::refusal(&found).filter(|_| is_guarded);
+        if let Some(refusal) = survey::misnamed_refusal(&found).or(foreign) {
             return Err(WriteError::Foreign(refusal));
         }
         if found.is_empty() {

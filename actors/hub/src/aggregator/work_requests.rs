@@ -264,18 +264,16 @@ pub(super) async fn send(
             }
             let rendered = template
                 .map(|it| it.render(&key.cluster, status.as_ref(), PATCHER, Timestamp::now()));
-            let rendered = match rendered.transpose()? {
+            let mut rendered = match rendered.transpose()? {
                 Some(None) => return delete(client, &key, order).await,
                 rendered => rendered.flatten(),
             };
-            if let Some(rendered) = rendered.as_ref().filter(|_| changes.needs_survey) {
-                let goes_back = template.is_some_and(|it| it.goes_back);
+            if let (Some(template), Some(new), true) =
+                (template, &mut rendered, changes.has_other_agent)
+            {
+                let is_guarded = changes.is_guarded;
                 Box::pin(survey::check(
-                    &client,
-                    &key,
-                    &owner,
-                    &rendered.spec,
-                    goes_back,
+                    &client, &key, &owner, template, new, is_guarded,
                 ))
                 .await?;
             }

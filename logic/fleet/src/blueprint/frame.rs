@@ -25,8 +25,8 @@ pub(super) struct Frame {
     pub(super) spec: Value,
     /// For each manifest, whether all clusters get the same.
     is_fixed: Vec<bool>,
-    /// Empty until [`Frame::learn`] has seen them rendered.
-    pub(super) fixed: OnceLock<FixedManifests>,
+    /// As they are, and sealed. Empty until [`Frame::learn`] has seen them rendered.
+    fixed: [OnceLock<FixedManifests>; 2],
     pub(super) uses_name: bool,
     /// Whether it has variables or overrides.
     pub(super) can_fail: bool,
@@ -60,19 +60,23 @@ impl Frame {
         Self {
             spec,
             is_fixed,
-            fixed: OnceLock::new(),
+            fixed: Default::default(),
             uses_name: used == Usage::Name,
             can_fail: changes.has_overrides || used != Usage::Nothing,
             can_be_invalid: changes.has_overrides || has_varying_options,
         }
     }
 
+    pub(super) fn fixed(&self, is_sealed: bool) -> Option<&FixedManifests> {
+        self.fixed[usize::from(is_sealed)].get()
+    }
+
     /// Takes the fixed manifests from the whole spec of any cluster.
-    pub(super) fn learn(&self, whole: &Value) {
-        if self.fixed.get().is_none()
+    pub(super) fn learn(&self, whole: &Value, is_sealed: bool) {
+        if self.fixed(is_sealed).is_none()
             && let Some(fixed) = FixedManifests::of(whole, &self.is_fixed)
         {
-            let _ = self.fixed.set(fixed);
+            let _ = self.fixed[usize::from(is_sealed)].set(fixed);
         }
     }
 }

@@ -253,11 +253,12 @@ impl Blueprint {
     ) -> Result<Encoded, RenderError> {
         // The request for health changes manifests, and a single result needs no frame.
         let frame = self.frame(part, source);
+        let is_sealed = agent.safeguard == Some(Safeguard::ReadOnly);
         let frame =
             frame.filter(|it| !self.asks_for_health(agent) && (it.uses_name || self.uses_values()));
         if let Some(frame) = frame {
             let mut spec = self.evaluate(part, frame.spec.clone(), target)?;
-            if let Some(fixed) = frame.fixed.get() {
+            if let Some(fixed) = frame.fixed(is_sealed) {
                 self.add_stand_ins(&mut spec, &fixed.abridged, agent);
                 if let Some(encoded) = fixed.encode(&spec) {
                     return Ok(encoded);
@@ -267,7 +268,7 @@ impl Blueprint {
         let spec = self.evaluate_whole(part, &source.spec, target, agent)?;
         let encoded = encode(&spec)?;
         if let Some(frame) = frame {
-            frame.learn(&spec);
+            frame.learn(&spec, is_sealed);
         }
         Ok(encoded)
     }
@@ -294,6 +295,9 @@ impl Blueprint {
                 type_: UpdateStrategyType::ReadOnly,
                 server_side_apply: None,
             });
+            if reading.is_some() {
+                stand_ins::seal_misnamed(spec);
+            }
             stand_ins::add(
                 spec,
                 left_out,

@@ -165,9 +165,11 @@ pub struct WorkPatch {
     pub only_rules: bool,
     /// Whether the work keeps its revision, and may get other values. The brake has not seen those.
     pub only_values: bool,
-    /// Whether the agent would take over any object with the name of a manifest, or delete one that
+    /// Whether the agent ignores the protection, so that the hub has to check the write.
+    pub has_other_agent: bool,
+    /// Whether that agent must not take over an object with the name of a manifest, or delete one that
     /// it has taken over.
-    pub needs_survey: bool,
+    pub is_guarded: bool,
     /// The work's resource version, if it has no annotations.
     pub unannotated_version: Option<String>,
 }

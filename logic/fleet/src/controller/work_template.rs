@@ -16,6 +16,8 @@ use muster_contract::annotations::{
 use muster_contract::consent::Consent;
 use muster_contract::safeguard::SAFEGUARD_ANNOTATION;
 use muster_contract::wanted::Wanted;
+use muster_work::stand_ins;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::blueprint::{
@@ -93,6 +95,21 @@ impl WorkTemplate {
             Some(Shrinkage::Drops { first, .. }) => Err(RenderError::Renamed(first)),
             Some(Shrinkage::Unknown) | None => Ok(()),
         }
+    }
+
+    /// Lets OCM's agent bring back the values of the keys that the `failed` spec has replaced.
+    ///
+    /// # Errors
+    ///
+    /// Fails if either is no work spec.
+    pub fn restore_keys(&self, failed: &Value, new: &mut Rendered) -> Result<(), RenderError> {
+        let mut spec = serde_json::from_str(new.spec.get())?;
+        if stand_ins::restore_keys(failed, &mut spec) {
+            let (spec, stamp) = self.blueprint.stamped(&spec, self.values.as_deref())?;
+            new.spec = spec;
+            (new.annotations).insert(names::RENDERED_ANNOTATION, stamp.to_string());
+        }
+        Ok(())
     }
 
     /// Renders the spec. With the work's `status`, the spec holds on to the objects that leave it.

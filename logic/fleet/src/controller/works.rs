@@ -220,7 +220,8 @@ impl Controller {
         Some(WorkRequest::Patch(WorkPatch {
             only_rules,
             only_values: only_values && set.policy().is_safe,
-            needs_survey: facts.has_other_agent && (set.is_guarded() || leaves_takeover),
+            has_other_agent: facts.has_other_agent,
+            is_guarded: facts.has_other_agent && (set.is_guarded() || leaves_takeover),
             stale_labels,
             labels,
             template,

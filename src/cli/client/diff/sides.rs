@@ -7,6 +7,7 @@ use muster_api::work::ManifestWorkStatus;
 use muster_contract::conditions::notes::LEAVING;
 use muster_contract::consent::key_of;
 use muster_contract::inventory::Item;
+use muster_contract::safeguard::unseal;
 use muster_fleet::blueprint::{RenderError, is_restartable};
 use muster_work::health::by_feedback::unstamp;
 use muster_work::preview::{Manifests, Preview};
@@ -136,7 +137,10 @@ pub(super) fn manifests<'a>(specs: impl IntoIterator<Item = &'a Arc<RawValue>>) 
         }
     };
     let mut all: Vec<_> = specs.into_iter().flat_map(of_spec).collect();
-    all.iter_mut().for_each(unstamp);
+    for manifest in &mut all {
+        unstamp(manifest);
+        unseal(manifest);
+    }
     all
 }
 

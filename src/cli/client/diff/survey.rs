@@ -16,6 +16,7 @@ use muster_ctl::error::CommandError;
 use muster_ctl::target::CONCURRENT_WRITES;
 use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
+use muster_fleet::replicaset::failure_of;
 use muster_work::keys::{Replacement, may_be_key};
 use muster_work::survey::{self, Existing};
 use serde_json::Value;
@@ -50,6 +51,8 @@ pub(in crate::cli::client) async fn refuse_takeovers(
         (new.set.spec.options.clone()).with_annotations(new.set.metadata.annotations.as_ref());
     let adopts_all = options.is_ok_and(|it| it.adoption_policy == Some(AdoptionPolicy::Always));
     let takes_over = takes_over || adopts_all;
+    // After a failure, the clusters may have gone back to a revision that lacks some objects of the set.
+    let old = old.filter(|it| failure_of(it).is_none());
     if let Some(old) = old.filter(|it| it.spec.placement_refs == new.set.spec.placement_refs) {
         let keys = async |objects| {
             let all = manifests(&unrendered(target, objects).await.ok()?);
