@@ -195,28 +195,37 @@ async fn cluster_created(env: &Env) -> Result<Option<Timestamp>, ApiError> {
     Ok(namespace.and_then(created).and_then(end_of_second))
 }
 
-/// Decides about a work, and notes the result on its record.
+/// Returns whether an application lacks most of the workloads on its records. Objects move between its parts.
+async fn is_slip(env: &Env, parts: &[Part<'_>]) -> Result<bool, ApiError> {
+    let (mut recorded, mut manifests) = (Vec::new(), Vec::new());
+    for part in parts {
+        let name = applied_work::name_of(&env.identity, &part.work.name);
+        if let Some(record) = applied_work::get(&env.spoke, &name).await? {
+            recorded.extend_from_slice(applied_work::recorded(&record));
+        }
+        manifests.extend(part.work.manifests().map(|it| it.object));
+    }
+    Ok(drops_most_workloads(&recorded, &manifests))
+}
+
+/// Decides about a work of an application with these `parts`, and notes the result on its record.
 pub(super) async fn admit(
     env: &Env,
-    work: &Work,
+    (work, parts): (&Work, &[Part<'_>]),
     offer: &Offer,
     record: &mut AppliedManifestWork,
     was_missing: bool,
 ) -> Result<Option<Hold>, ApiError> {
     let applied = applied_work::lineage(record);
-    let is_slip = || {
-        let manifests: Vec<_> = work.manifests().map(|it| it.object).collect();
-        drops_most_workloads(applied_work::recorded(record), &manifests)
-    };
-    let admission = match &applied {
-        None => Admission::Apply,
-        Some(applied) => match Box::pin(compare(env, work, offer, record, applied)).await? {
-            Admission::Apply if offer.is_blind(applied, was_missing) && is_slip() => {
-                Admission::Hold
-            }
-            admission => admission,
-        },
-    };
+    let mut admission = Admission::Apply;
+    if let Some(applied) = &applied {
+        admission = Box::pin(compare(env, work, offer, record, applied)).await?;
+        // On a bus, a work that the hub has had all along seems missing until it arrives.
+        let is_blind = offer.is_blind(applied, was_missing && offer.spec.uid != applied.uid);
+        if admission == Admission::Apply && is_blind && Box::pin(is_slip(env, parts)).await? {
+            admission = Admission::Hold;
+        }
+    }
     let noted = offer.note(&applied.clone().unwrap_or_default(), admission);
     let mut changes = Map::new();
     if applied.as_ref() != Some(&noted) {

@@ -30,7 +30,7 @@ impl Record {
     /// Creates or updates the record, unless the remembered one is current or the work is held.
     async fn ensure(
         env: &Env,
-        part: &Part<'_>,
+        (part, parts): (&Part<'_>, &[Part<'_>]),
         objects: Inventory,
         memory: &PartMemory,
         requeue: &mut RequeueReasons,
@@ -77,7 +77,8 @@ impl Record {
         let updated = applied_work::update(&env.writer, &env.identity, work, record);
         let mut record = Box::pin(updated).await?;
         if !work.deleting
-            && let Some(hold) = Box::pin(admit(env, work, &offer, &mut record, was_missing)).await?
+            && let Some(hold) =
+                Box::pin(admit(env, (work, parts), &offer, &mut record, was_missing)).await?
         {
             return Ok(Err(hold));
         }
@@ -135,7 +136,8 @@ impl Records {
     ) -> Result<Result<Self, Hold>, ApplyError> {
         let mut all = Vec::with_capacity(parts.len());
         for (at, (part, objects)) in parts.iter().zip(inventories).enumerate() {
-            let record = Record::ensure(env, part, objects.clone(), &memory.parts[at], requeue);
+            let known = &memory.parts[at];
+            let record = Record::ensure(env, (part, parts), objects.clone(), known, requeue);
             let record = Box::pin(record).await.map_err(|source| {
                 let name = applied_work::name_of(&env.identity, &part.work.name);
                 ApplyError::Record { name, source }

@@ -4,10 +4,12 @@ use muster_api::constants::{
     MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL, WORK_DELETING,
 };
 use muster_contract::annotations::{
-    HOOKS_LABEL, KEEP_ANNOTATION, NO_HOOKS_ANNOTATION, PART_LABEL, REMOVAL_ANNOTATION,
-    ROLLOUT_STARTED_ANNOTATION,
+    EPOCH_ANNOTATION, HOOKS_LABEL, KEEP_ANNOTATION, NO_HOOKS_ANNOTATION, PART_LABEL,
+    RELEASED_ANNOTATION, REMOVAL_ANNOTATION, ROLLOUT_STARTED_ANNOTATION,
 };
 use muster_contract::parts::Header;
+use muster_contract::reasons::REASON_HELD_AFTER_RESTORE;
+use muster_work::lineage::MISSING_ANNOTATION;
 
 use super::jobs::{annotated, job, run};
 use super::*;
@@ -244,5 +246,64 @@ async fn no_delete_hook_hits_a_workload_that_a_failed_takeover_leaves() {
     // A hook would hold the work, because nothing finishes it.
     world.work_gone("w").await;
     assert!(world.get(deploy("web")).await.is_some());
+    world.end().await;
+}
+
+/// Ships a release after a restore, with the only workload in the other part or in none.
+async fn release_after_restore(moves: bool) {
+    let world = AgentFixture::start().await;
+    let map = |name| config_map(name, json!({}));
+    world.write_part(0, "1", vec![deployment("web")]).await;
+    world.write_part(1, "1", vec![map("a")]).await;
+    world.object(deploy("web"), |it| it.is_some()).await;
+    world.object(cm("a"), |it| it.is_some()).await;
+    let is_recorded = |it: &Vec<String>| !it.is_empty();
+    eventually(|| world.recorded("w"), is_recorded).await;
+
+    world.write_part(0, "2", vec![map("a"), map("b")]).await;
+    let restored = json!({EPOCH_ANNOTATION: "0@2026-01-01T00:00:00Z",
+            RELEASED_ANNOTATION: "2026-01-02T00:00:00Z"});
+    let restored = json!({"metadata": {"annotations": restored}});
+    world.patch_work("w", restored).await;
+    let second = if moves { deployment("web") } else { map("c") };
+    world.write_part(1, "2", vec![second]).await;
+    if moves {
+        world.object(cm("b"), |it| it.is_some()).await;
+    } else {
+        let is_held = |it: &ManifestWork| {
+            let mut all = it.status.iter().flat_map(|it| &it.conditions);
+            all.any(|it| it.reason == REASON_HELD_AFTER_RESTORE)
+        };
+        world.work("w", is_held).await;
+    }
+    assert!(world.get(deploy("web")).await.is_some());
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_release_after_a_restore_may_move_a_workload_to_another_part() {
+    Box::pin(release_after_restore(true)).await;
+}
+
+#[actix::test]
+async fn a_release_after_a_restore_that_drops_the_workload_is_held() {
+    Box::pin(release_after_restore(false)).await;
+}
+
+#[actix::test]
+async fn a_work_that_has_only_seemed_missing_is_not_held() {
+    let world = AgentFixture::start().await;
+    world.write_part(0, "1", vec![deployment("db")]).await;
+    world.write_part(1, "1", Vec::new()).await;
+    let is_recorded = |it: &Vec<String>| !it.is_empty();
+    eventually(|| world.recorded("w"), is_recorded).await;
+
+    world.write_part(0, "2", vec![deployment("sql")]).await;
+    let name = AgentFixture::record_name("w");
+    let missing =
+        json!({"metadata": {"annotations": {MISSING_ANNOTATION: "2026-01-01T00:00:00Z"}}});
+    world.merge(Target::record(&name), missing).await;
+    world.write_part(1, "2", Vec::new()).await;
+    world.object(deploy("sql"), |it| it.is_some()).await;
     world.end().await;
 }
