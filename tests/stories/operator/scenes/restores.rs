@@ -24,6 +24,10 @@ pub(super) async fn before_backup(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 pub(super) async fn after_backup(stage: &mut Stage<'_>) -> Result<()> {
+    // An uninstall of the hub that has waited in vain for an agent leaves the sets paused.
+    for set in [stage.set, DELETED] {
+        Box::pin(stage.session.on_set("rollout resume SET", set)).await?;
+    }
     stage.install(&application("2"), "").await?;
     stage.turn_to(ADDED);
     stage.install(&application("1"), "").await?;
