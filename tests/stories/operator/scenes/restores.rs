@@ -24,7 +24,7 @@ pub(super) async fn before_backup(stage: &mut Stage<'_>) -> Result<()> {
 }
 
 pub(super) async fn after_backup(stage: &mut Stage<'_>) -> Result<()> {
-    // An uninstall of the hub that has waited in vain for an agent leaves the sets paused.
+    // An uninstall of the hub that an agent has not confirmed leaves the sets paused.
     for set in [stage.set, DELETED] {
         Box::pin(stage.session.on_set("rollout resume SET", set)).await?;
     }
