@@ -55,7 +55,8 @@ impl ReplicaSetAggregator {
         let makes_way = self.shared.right_of_way.borrow().holds_back(changed, now);
         self.controller.make_way(makes_way);
         let requests = self.control(Controller::requests);
-        if makes_way && self.is_writing_works() && !self.timers.way.is_set() {
+        let is_writing = self.controller.in_flight().next().is_some();
+        if makes_way && is_writing && !self.timers.way.is_set() {
             // Its only write may hang.
             (self.timers.way).set(ctx, right_of_way::HOLD, Self::reconcile);
         } else if !requests.is_empty() && self.controller.has_filled_its_slots() {

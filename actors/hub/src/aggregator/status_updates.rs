@@ -51,7 +51,7 @@ impl ReplicaSetAggregator {
         }
     }
 
-    pub(super) fn is_writing_works(&self) -> bool {
+    fn is_writing_works(&self) -> bool {
         self.controller.in_flight().len() > 1
     }
 
