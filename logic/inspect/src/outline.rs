@@ -15,8 +15,11 @@ use serde_json::{Value, json};
 
 use crate::images::images;
 
+/// The rules of a small application are most of its spec. The hub counts on it being shared all the same.
+const SMALL_BYTES: usize = 256 << 10;
+
 /// Returns the outline of a spec, which is compact JSON. There is none if the spec is invalid, or if
-/// the outline would have more than half its size.
+/// a large outline would have more than half its size.
 pub fn outline(spec: &str) -> Option<String> {
     let mut rest: Value = spec.parse().ok()?;
     let manifests = rest.pointer_mut("/workload/manifests")?.take();
@@ -33,7 +36,7 @@ pub fn outline(spec: &str) -> Option<String> {
         text: text_digest(spec),
     };
     *rest.pointer_mut("/workload/manifests")? = json!([digests.stand_in(&traces)]);
-    Some(rest.to_string()).filter(|it| it.len() <= spec.len() / 2)
+    Some(rest.to_string()).filter(|it| it.len() <= SMALL_BYTES.max(spec.len() / 2))
 }
 
 #[cfg(test)]
@@ -203,8 +206,18 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_spec_or_one_that_would_hardly_shrink_has_no_outline() {
-        let pod = json!({"containers": [{"image": "x".repeat(20_000)}]});
+    fn a_small_spec_that_is_mostly_rules_has_an_outline() {
+        let rule = json!({"resourceIdentifier": {"resource": "pods", "name": "*"}});
+        let manifest = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}});
+        let spec =
+            json!({"workload": {"manifests": [manifest]}, "manifestConfigs": vec![rule; 50]});
+        let text = spec.to_string();
+        assert_eq!(readings(&served(&outline(&text).unwrap())), readings(&text));
+    }
+
+    #[test]
+    fn an_invalid_spec_or_a_large_one_that_would_hardly_shrink_has_no_outline() {
+        let pod = json!({"containers": [{"image": "x".repeat(SMALL_BYTES)}]});
         for spec in [
             json!({"workload": {"manifests": [pod]}}),
             json!({"workload": {"manifests": [filler()]}, "deleteOption": 5}),

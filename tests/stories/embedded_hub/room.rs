@@ -3,6 +3,11 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use kube::Api;
+use kube::api::ListParams;
+use muster_api::work::RawManifestWork;
+use muster_contract::outline::shared_name;
+use muster_kubeclient::with_outlines;
 use serde_json::json;
 
 use super::hub::{Hub, MAPS};
@@ -13,6 +18,7 @@ use crate::support::{Servers, Story, eventually, unique_name};
 pub(super) fn stories() -> Vec<Story> {
     once![
         no_cluster_gets_a_set_until_it_fits,
+        a_small_application_is_stored_once_as_its_estimate_assumes,
         a_full_store_stops_no_fix_no_undo_and_no_deletion
     ]
 }
@@ -105,6 +111,25 @@ async fn no_cluster_gets_a_set_until_it_fits(servers: Arc<Servers>) -> Result<()
     })
     .await?;
     hub.lists(WORKS, "/metadata/namespace", &["a", "b"]).await
+}
+
+async fn a_small_application_is_stored_once_as_its_estimate_assumes(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let hub = Hub::start(&servers.new_dir(&unique_name("room"))?, SETTINGS).await?;
+    // The default rules make up most of the rest.
+    muster(&hub, 0, APPLY, &manifest(&"x".repeat(2 << 10))).await?;
+    let works = Api::<RawManifestWork>::all(with_outlines(&hub.cluster.client()));
+    let works = works.list(&ListParams::default()).await?.items;
+    let names: Vec<_> = works
+        .iter()
+        .map(|it| shared_name(it.spec.as_ref()?.get()))
+        .collect();
+    ensure!(
+        matches!(names[..], [Some(a), Some(b)] if a == b),
+        "{works:?}"
+    );
+    Ok(())
 }
 
 async fn a_full_store_stops_no_fix_no_undo_and_no_deletion(servers: Arc<Servers>) -> Result<()> {
