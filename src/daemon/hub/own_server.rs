@@ -88,7 +88,8 @@ impl OwnServer {
             builder = builder.trusted_crd(crd);
         }
         let api = builder.build().await?;
-        revocations.attach(api.mirror::<ManagedCluster>()?);
+        let records = api.mirror::<ManagedCluster>()?;
+        revocations.attach(records.clone());
         let namespaces = Arc::new(api.mirror::<Namespace>()?);
         cluster_admission.attach(&namespaces);
         if settings.broker.use_hub_ca {
@@ -96,9 +97,10 @@ impl OwnServer {
             context.spawn(revocations.clone().follow(api.client(), health));
         }
         let options = ServeOptions {
-            revocation: Some(Revocation(Arc::new(move |certificate| {
-                revocations.is_revoked(certificate)
-            }))),
+            revocation: Some(Revocation {
+                is_revoked: Arc::new(move |certificate| revocations.is_revoked(certificate)),
+                records,
+            }),
             ..auth
         };
         let mut server =

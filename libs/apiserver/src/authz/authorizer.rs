@@ -88,6 +88,11 @@ impl Authorizer {
         cached.policy.clone()
     }
 
+    /// Counts the changes of roles and bindings.
+    pub(crate) fn changes(&self) -> u64 {
+        self.store.changes(RESOURCES).into_iter().sum()
+    }
+
     /// Applies a resource's changes after `revision`, and returns the new revision.
     fn catch_up(&self, policy: &mut Policy, resource: &str, revision: u64) -> u64 {
         if let Ok((events, revision)) = self.store.events_since(resource, revision) {

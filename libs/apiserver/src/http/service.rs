@@ -22,6 +22,7 @@ use crate::authz::attributes::Attributes;
 use crate::authz::{self, UserInfo};
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::budget::{Budget, Lease};
+use crate::model::standing::Standing;
 use crate::model::unreadable;
 use crate::model::warnings::Warnings;
 use crate::resources::registry::{ResourceDef, Types, api_version};
@@ -220,6 +221,7 @@ impl ApiService {
         let (server, login, own) = (self.server.clone(), remote.login.clone(), self.user.clone());
         let token = bearer_token(&parts.headers).map(Box::<str>::from);
         let impersonating = (user != own).then(|| Box::new(parts.clone()));
+        let standing = Standing::default();
         Arc::new(move || {
             let is_logged_in = match (&login, &token) {
                 (Some(Login::Certificate(is_valid)), _) => is_valid(),
@@ -235,7 +237,8 @@ impl ApiService {
                 );
                 authz::authorize_request(&server.authorizer, &own, parts, &target, &query).is_ok()
             });
-            is_logged_in && may_act && server.authorizer.decide(&user, &asked).allowed
+            let decide = || server.authorizer.decide(&user, &asked).allowed;
+            is_logged_in && may_act && standing.holds(server.authorizer.changes(), decide)
         })
     }
 

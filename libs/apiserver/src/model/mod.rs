@@ -9,6 +9,7 @@ pub(crate) mod object;
 pub(crate) mod path;
 pub(crate) mod selector;
 pub(crate) mod shares;
+pub(crate) mod standing;
 pub(crate) mod unreadable;
 pub(crate) mod validation;
 pub(crate) mod warnings;

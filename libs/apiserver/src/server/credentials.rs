@@ -7,14 +7,20 @@ use http::HeaderMap;
 use jiff::Timestamp;
 use muster_pki::Certificate;
 
+use super::mirror::Mirror;
 use crate::authn::{Authenticator, bearer_token};
 use crate::authz::UserInfo;
+use crate::model::standing::Standing;
 use crate::store::Store;
 
-/// Decides whether a client certificate is revoked. It runs for every request and watch event, so
-/// it must be fast.
+/// Decides whether a client certificate is revoked, for every request and watch event.
 #[derive(Clone)]
-pub struct Revocation(pub Arc<dyn Fn(&Certificate) -> bool + Send + Sync>);
+pub struct Revocation {
+    /// A connection asks again only after a change of the `records`.
+    pub is_revoked: Arc<dyn Fn(&Certificate) -> bool + Send + Sync>,
+    /// All objects that the answer depends on.
+    pub records: Mirror,
+}
 
 impl fmt::Debug for Revocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -27,13 +33,17 @@ pub(super) struct ClientCertificate {
     certificate: Certificate,
     pub(super) user: Arc<UserInfo>,
     revocation: Option<Revocation>,
+    standing: Standing,
 }
 
 impl ClientCertificate {
     /// A connection can outlive its certificate.
     pub(super) fn is_valid(&self) -> bool {
-        let is_revoked = |revocation: &Revocation| revocation.0(&self.certificate);
-        Timestamp::now() <= self.certificate.not_after && !self.revocation.iter().any(is_revoked)
+        let is_honored = |it: &Revocation| {
+            let decide = || !(it.is_revoked)(&self.certificate);
+            self.standing.holds(it.records.changes(), decide)
+        };
+        Timestamp::now() <= self.certificate.not_after && self.revocation.iter().all(is_honored)
     }
 }
 
@@ -60,6 +70,7 @@ impl Credentials {
             certificate,
             user,
             revocation,
+            standing: Standing::default(),
         })
     }
 

@@ -105,6 +105,11 @@ impl Mirror {
         def.ok_or_else(|| MirrorError::Unknown(self.resource.to_string()))
     }
 
+    /// Counts the changes of its objects.
+    pub(super) fn changes(&self) -> u64 {
+        self.server.store.changes([&self.resource])[0]
+    }
+
     fn stored(&self, key: &ObjectKey) -> Option<Arc<Stored>> {
         self.server.store.get(&self.resource, key)
     }
