@@ -33,6 +33,14 @@ pub(crate) fn of_change(
             }
             (only_in(before, after), only_in(after, before))
         }
+        (None, Borrowed::Map(after), _) => {
+            let mut excerpt = Map::new();
+            for (name, value) in after {
+                let (_, value) = of_change(schema.property(name)?, None, value)?;
+                excerpt.insert(name.to_string(), value);
+            }
+            return Some((None, excerpt.into()));
+        }
         // Such a list has one owner, whatever it holds.
         (Some(Borrowed::List(_)), Borrowed::List(_), ListType::Atomic) => (json!([0]), json!([])),
         (None, Borrowed::List(_), ListType::Atomic) => return Some((None, json!([]))),
