@@ -35,6 +35,7 @@ enum Side {
 
 impl CheckArgs {
     pub(super) fn run(self) -> ExitCode {
+        muster_ctl::progress::enable();
         finish(daemon::block_on(async {
             let mut report = Report::default();
             match &self.side {

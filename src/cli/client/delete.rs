@@ -285,6 +285,7 @@ impl Deletion {
         let mut last = Pending::default();
         let polled = timeout(self.timeout, async {
             let (mut noted, mut noted_at) = (String::new(), Instant::now());
+            let mut asked_at = Instant::now();
             while let Some(now) = pending().await? {
                 last = now;
                 let is_new = !last.reason.is_empty() && last.reason != noted;
@@ -292,7 +293,9 @@ impl Deletion {
                     print::note(&last.reason);
                     (noted, noted_at) = (last.reason.clone(), Instant::now());
                 }
-                sleep(POLL_INTERVAL).await;
+                // The lists of a large fleet must leave the hub time for the deletion.
+                sleep(POLL_INTERVAL.max(2 * asked_at.elapsed())).await;
+                asked_at = Instant::now();
             }
             Ok(())
         });

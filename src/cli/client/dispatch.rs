@@ -117,6 +117,7 @@ impl ClientCommand {
     /// Runs the command, whose [feature](Self::required_feature) the build must have. `program`
     /// describes the whole command line, for the man pages.
     pub(in crate::cli) fn run(self, program: fn() -> Command) -> ExitCode {
+        muster_ctl::progress::enable();
         match self {
             Self::Init(args) => args.run(),
             Self::Get(args) => args.run(),

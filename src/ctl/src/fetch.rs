@@ -99,7 +99,7 @@ pub fn works_selector(namespace: &str, name: &str) -> String {
 }
 
 /// Returns the conversion for the error of a list of a set's works.
-pub(crate) fn unread_works(namespace: &str, name: &str) -> impl FnOnce(kube::Error) -> FetchError {
+pub fn unread_works(namespace: &str, name: &str) -> impl FnOnce(kube::Error) -> FetchError {
     let what = format!("the works of mwrs {namespace}/{name}");
     move |source| FetchError { what, source }
 }

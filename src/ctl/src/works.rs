@@ -10,7 +10,9 @@ use muster_api::work::RawManifestWork;
 use muster_contract::annotations::TEMPLATE_ANNOTATION;
 use muster_fleet::release::Mark;
 use muster_inspect::explain::FetchedWork;
-use muster_kubeclient::PAGE_SIZE;
+use muster_kubeclient::{PAGE_SIZE, ask_for_outlines};
+
+use crate::progress::Line;
 
 /// Up to this number of clusters, a command does not choose among them.
 pub const FEW_CLUSTERS: usize = 100;
@@ -19,8 +21,12 @@ pub const FEW_CLUSTERS: usize = 100;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
     Conditions,
+    /// The status of each object too, if one of them has this text. It must need no escape in a URL.
+    Mentions(&'static str),
     /// The status of each object too.
     Status,
+    /// The spec too, or else its [outline](muster_contract::outline).
+    Outline,
     /// The manifests too.
     Whole,
 }
@@ -46,22 +52,29 @@ pub async fn list(
     mut each: impl FnMut(RawManifestWork),
 ) -> kube::Result<()> {
     let excerpt = match detail {
-        Detail::Conditions => "&excerpt=conditions",
-        Detail::Status => "&excerpt=status",
-        Detail::Whole => "",
+        Detail::Conditions => "&excerpt=conditions".to_owned(),
+        Detail::Mentions(text) => format!("&excerpt=mentions&text={text}"),
+        Detail::Status => "&excerpt=status".to_owned(),
+        Detail::Outline | Detail::Whole => String::new(),
     };
+    let (mut progress, mut count) = (Line::default(), 0);
     let requests = Request::new(RawManifestWork::url_path(&(), cluster));
     let mut params = params.clone().limit(PAGE_SIZE);
     loop {
         let first = requests.list(&params).map_err(kube::Error::BuildRequest)?;
         let request = http::Request::get(format!("{}{excerpt}", first.uri()));
-        let request = request.body(Vec::new()).map_err(kube::Error::HttpError)?;
+        let mut request = request.body(Vec::new()).map_err(kube::Error::HttpError)?;
+        if detail == Detail::Outline {
+            ask_for_outlines(&mut request);
+        }
         let page: ObjectList<RawManifestWork> = Box::pin(client.request(request)).await?;
+        count += page.items.len();
         page.items.into_iter().for_each(&mut each);
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),
             None => return Ok(()),
         }
+        progress.show(|| format!("reading the works: {count}"));
     }
 }
 

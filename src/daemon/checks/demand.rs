@@ -43,7 +43,7 @@ impl Demand {
     ) -> Option<Self> {
         let mut demand = Self::default();
         let all = ListParams::default().labels(muster_contract::query::carrier::OTHER_WORKS);
-        let listed = works::list(client, cluster, &all, Detail::Status, |work| {
+        let listed = works::list(client, cluster, &all, Detail::Mentions(NO_WATCH), |work| {
             demand.add(&work);
         });
         let listed = timeout(LIST_TIMEOUT, Box::pin(listed)).await;

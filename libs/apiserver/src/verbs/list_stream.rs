@@ -125,8 +125,9 @@ pub(super) async fn body(call: &Arc<Call>, page: Page, mut metadata: Value) -> A
             let excerpt = Excerpt::of(&call);
             let items = page.chunks(budget, move |object, out| {
                 out.extend(std::mem::replace(&mut separator, b","));
-                let short =
-                    excerpt.and_then(|it| it.json(&call.def.kind, &call.api_version, object));
+                let short = excerpt
+                    .as_ref()
+                    .and_then(|it| it.json(&call.def.kind, &call.api_version, object));
                 if let Some(short) = short {
                     out.extend(short);
                     return;
