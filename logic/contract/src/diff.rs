@@ -6,6 +6,7 @@
 //! ```
 
 use std::fmt::{self, Write as _};
+use std::sync::Arc;
 
 use serde_json::Value;
 
@@ -38,9 +39,12 @@ pub struct ChangedField {
     pub had_value: bool,
 }
 
-/// The changed fields of an object. The values of a Secret never appear.
+/// The changed fields of an object. The values of a Secret never appear. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Diff {
+pub struct Diff(Arc<Found>);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Found {
     lines: String,
     /// The fields in `lines`.
     fields: Vec<ChangedField>,
@@ -62,36 +66,36 @@ impl Diff {
 
     fn of(before: &Value, after: &Value, subset: Option<HasValue>) -> Self {
         let mut walk = Walk {
-            diff: Self::default(),
+            diff: Found::default(),
             path: String::new(),
             is_secret: [before, after].iter().any(|it| it["kind"] == "Secret"),
             subset,
         };
         walk.compare(before, after);
-        walk.diff
+        Self(Arc::new(walk.diff))
     }
 
     /// Returns whether nothing differs.
-    pub const fn is_empty(&self) -> bool {
-        self.lines.is_empty()
+    pub fn is_empty(&self) -> bool {
+        self.0.lines.is_empty()
     }
 
     /// Returns the path of the first field that differs.
     pub fn first_field(&self) -> Option<&str> {
-        Some(&self.fields.first()?.path)
+        Some(&self.0.fields.first()?.path)
     }
 
     /// Returns the fields that are listed.
     pub fn into_fields(self) -> Vec<ChangedField> {
-        self.fields
+        Arc::unwrap_or_clone(self.0).fields
     }
 }
 
 impl fmt::Display for Diff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.lines.trim_end())?;
-        if self.omitted > 0 {
-            write!(f, "\n… more fields that differ: {}", self.omitted)?;
+        f.write_str(self.0.lines.trim_end())?;
+        if self.0.omitted > 0 {
+            write!(f, "\n… more fields that differ: {}", self.0.omitted)?;
         }
         Ok(())
     }
@@ -101,7 +105,7 @@ impl fmt::Display for Diff {
 pub type HasValue = fn(&str, &Value, &Value) -> bool;
 
 struct Walk {
-    diff: Diff,
+    diff: Found,
     path: String,
     is_secret: bool,
     subset: Option<HasValue>,
@@ -182,7 +186,7 @@ impl Walk {
             };
             let _ = writeln!(lines, "{sign} {path}: {text}");
         }
-        if self.diff.lines.len() + lines.len() > MAX_DIFF_BYTES && !self.diff.is_empty() {
+        if self.diff.lines.len() + lines.len() > MAX_DIFF_BYTES && !self.diff.lines.is_empty() {
             self.diff.omitted = 1;
         } else {
             self.diff.lines += &lines;

@@ -2,10 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
 use muster_api::conditions::{FALSE, TRUE, find};
 use muster_api::constants::MANIFEST_APPLIED;
-use muster_api::work::{FieldValue, ManifestCondition, ManifestWorkSpec, ManifestWorkStatus};
+use muster_api::work::{
+    FieldValue, ManifestCondition, ManifestResourceMeta, ManifestWorkSpec, ManifestWorkStatus,
+    StatusFeedbackResult,
+};
 use muster_contract::reasons::{MANIFEST_DRIFTED, REASON_KEY_PROTECTED};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
@@ -107,7 +111,28 @@ impl Serialize for Change {
 
 /// The manifests of a spec in order, each with the key of its object.
 #[derive(Debug, Clone, Default)]
-pub struct Manifests(Vec<(String, Value)>);
+pub struct Manifests(Vec<(String, Arc<Value>)>);
+
+/// The last diff of each object. The next cluster mostly has the very same manifests.
+#[derive(Debug, Default)]
+pub struct Diffs(BTreeMap<String, Compared>);
+
+/// The manifest before and after, and their diff.
+type Compared = (Option<Arc<Value>>, Arc<Value>, Diff);
+
+impl Diffs {
+    fn between(&mut self, key: &str, before: Option<&Arc<Value>>, after: &Arc<Value>) -> Diff {
+        if let Some((old, new, diff)) = self.0.get(key)
+            && (old.as_ref(), new) == (before, after)
+        {
+            return diff.clone();
+        }
+        let diff = Diff::between(before.map_or(&Value::Null, |it| it), after);
+        let entry = (before.cloned(), Arc::clone(after), diff.clone());
+        self.0.insert(key.to_owned(), entry);
+        diff
+    }
+}
 
 const NAMESPACE: (&str, &str) = ("", "Namespace");
 const SECRET: (&str, &str) = ("", "Secret");
@@ -136,11 +161,16 @@ impl Manifests {
     }
 
     /// Takes manifests in their order.
-    pub fn new(all: Vec<Value>) -> Self {
-        Self(all.into_iter().map(|it| (key_of(&it), it)).collect())
+    pub fn new(all: Vec<impl Into<Arc<Value>>>) -> Self {
+        let all = all.into_iter().map(Into::into);
+        Self(all.map(|it| (key_of(&it), it)).collect())
     }
 
-    fn by_name(&self) -> BTreeMap<&str, &Value> {
+    fn values(&self) -> impl Iterator<Item = &Value> {
+        self.0.iter().map(|it| &*it.1)
+    }
+
+    fn by_name(&self) -> BTreeMap<&str, &Arc<Value>> {
         self.0
             .iter()
             .map(|(name, manifest)| (&**name, manifest))
@@ -165,7 +195,7 @@ impl Manifests {
 
     /// Returns the keys that their workloads use.
     pub fn keys(&self) -> Keys {
-        Keys::of(self.0.iter().map(|it| &it.1))
+        Keys::of(self.values())
     }
 
     /// Returns whether one of these is among the `keys`.
@@ -174,7 +204,7 @@ impl Manifests {
     }
 
     /// Returns the manifests of `old` whose objects these lack.
-    fn left<'a>(&self, old: &'a Self) -> Vec<&'a (String, Value)> {
+    fn left<'a>(&self, old: &'a Self) -> Vec<&'a (String, Arc<Value>)> {
         let new = self.by_name();
         let gone = old.0.iter().filter(|(name, _)| !new.contains_key(&**name));
         gone.collect()
@@ -217,9 +247,8 @@ impl Manifests {
     /// Names the custom resources of `old` whose [operator](crate::operators) these lack, each with the
     /// workloads that may be its operator.
     pub fn unmanaged(&self, old: &Self) -> BTreeMap<String, Vec<String>> {
-        let leaving: Vec<_> = self.left(old).into_iter().map(|it| &it.1).collect();
-        let [before, after]: [Vec<_>; 2] =
-            [old, self].map(|all| all.0.iter().map(|it| &it.1).collect());
+        let leaving: Vec<_> = self.left(old).into_iter().map(|it| &*it.1).collect();
+        let [before, after]: [Vec<_>; 2] = [old, self].map(|all| all.values().collect());
         let (mut by_group, mut unmanaged) = (BTreeMap::new(), BTreeMap::new());
         for (key, manifest) in old.0.iter().filter(|_| !leaving.is_empty()) {
             let group = type_of(manifest).0;
@@ -235,7 +264,7 @@ impl Manifests {
 
     /// Returns the objects that show whether a cluster has this application.
     pub fn evidence(&self) -> Vec<Item> {
-        crate::plan::release::evidence(self.0.iter().map(|it| &it.1))
+        crate::plan::release::evidence(self.values())
     }
 
     /// Returns whether `old` has the same manifests, in any order.
@@ -260,13 +289,12 @@ impl Manifests {
     }
 
     /// Puts the values that a work has last reported into its manifests, where a path is a plain field.
-    pub fn update_from_feedback(&mut self, spec: &ManifestWorkSpec, status: &ManifestWorkStatus) {
-        for ManifestCondition {
-            resource_meta: meta,
-            status_feedback,
-            ..
-        } in &status.resource_status.manifests
-        {
+    pub fn update_from_feedback(
+        &mut self,
+        spec: &ManifestWorkSpec,
+        feedback: &[(ManifestResourceMeta, StatusFeedbackResult)],
+    ) {
+        for (meta, status_feedback) in feedback {
             let Some((_, manifest)) = usize::try_from(meta.ordinal)
                 .ok()
                 .and_then(|at| self.0.get_mut(at))
@@ -292,10 +320,10 @@ impl Manifests {
                     .iter()
                     .find(|it| it.name == path.name);
                 let pointer = path.path.replace(['.', '['], "/").replace(']', "");
-                if let (Some(value), Some(field)) = (
-                    reported.and_then(|it| scalar(&it.value)),
-                    manifest.pointer_mut(&pointer),
-                ) {
+                if let Some(value) = reported.and_then(|it| scalar(&it.value))
+                    && manifest.pointer(&pointer).is_some_and(|it| *it != value)
+                    && let Some(field) = Arc::make_mut(manifest).pointer_mut(&pointer)
+                {
                     *field = value;
                 }
             }
@@ -476,12 +504,23 @@ impl Preview {
 
     /// Compares the manifests themselves.
     pub fn estimate(old: &Manifests, new: &Manifests, why: Option<&str>) -> Self {
+        Self::estimate_with(old, new, why, &mut Diffs::default())
+    }
+
+    /// Like [`Self::estimate`], for one of many clusters.
+    pub fn estimate_with(
+        old: &Manifests,
+        new: &Manifests,
+        why: Option<&str>,
+        diffs: &mut Diffs,
+    ) -> Self {
         let mut preview = Self {
             estimated: why.map(str::to_owned),
             ..Self::default()
         };
-        let keys = old.keys();
-        for (key, manifest) in new.left(old) {
+        let left = new.left(old);
+        let keys = Keys::of(old.values().filter(|_| !left.is_empty()));
+        for (key, manifest) in left {
             preview.add_removal(key, manifest, &keys);
         }
         let known = old.by_name();
@@ -491,9 +530,11 @@ impl Preview {
                 .is_some_and(|it| !RELEASE_EVENTS.contains(it))
         };
         for (key, manifest) in new.0.iter().filter(|it| !is_for_later(&it.1)) {
-            let effect = match known.get(&**key) {
-                Some(before) => Effect::Update(Diff::between(before, manifest)),
-                None => Effect::Create(Diff::between(&Value::Null, manifest)),
+            let before = known.get(&**key).copied();
+            let diff = diffs.between(key, before, manifest);
+            let effect = match before {
+                Some(_) => Effect::Update(diff),
+                None => Effect::Create(diff),
             };
             preview.add(key, effect);
         }
@@ -603,11 +644,11 @@ mod tests {
             Manifests::of(&spec(&[("b", 1), ("a", 2), ("d", 1)])),
         );
         assert_eq!(new.unchanged(&old), [0]);
-        let status = json!({"resourceStatus": {"manifests": [{"resourceMeta": {"ordinal": 0, "resource": "ks", "name": "a"},
-            "statusFeedback": {"values": [{"name": "n", "fieldValue": {"type": "Integer", "integer": 7}}]}}]}});
+        let status = json!([[{"ordinal": 0, "resource": "ks", "name": "a"},
+            {"values": [{"name": "n", "fieldValue": {"type": "Integer", "integer": 7}}]}]]);
         old.update_from_feedback(
             &serde_json::from_value(before).unwrap(),
-            &serde_json::from_value(status).unwrap(),
+            &serde_json::from_value::<Vec<_>>(status).unwrap(),
         );
         let expected = json!({"K a": "update\n- spec.n[0]: 7\n+ spec.n[0]: 2", "K c": "delete",
             "K d": "create\n+ metadata.name: \"d\"\n+ spec.n[0]: 1"});

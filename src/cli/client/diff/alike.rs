@@ -1,41 +1,13 @@
 //! Finds the clusters that have and would get the same, so that their manifests are compared once.
 
-use std::sync::Arc;
-
-use muster_api::work::{ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult};
-use muster_contract::conditions::notes::LEAVING;
-use serde_json::value::RawValue;
-
-use super::sides::{Sides, parse};
+use super::sides::{Sides, Work};
 
 /// A cluster is compared with this many earlier groups. With values for each cluster, none fits.
 const RECENT_GROUPS: usize = 8;
 
-/// What a preview reads of the status of a cluster's first work.
-#[derive(PartialEq)]
-struct Reported {
-    leaving: Option<String>,
-    feedback: Vec<(ManifestResourceMeta, StatusFeedbackResult)>,
-}
-
-impl Reported {
-    fn of(sides: &Sides) -> Self {
-        let status: ManifestWorkStatus =
-            parse(sides.old.first().and_then(|it| it.status.as_deref()));
-        let manifests = status.resource_status.manifests.into_iter();
-        Self {
-            leaving: (LEAVING.find(&status.conditions)).map(|it| it.message.clone()),
-            feedback: manifests
-                .filter(|it| !it.status_feedback.values.is_empty())
-                .map(|it| (it.resource_meta, it.status_feedback))
-                .collect(),
-        }
-    }
-}
-
-/// Returns whether two clusters differ at most in their statuses.
-fn have_same_specs(one: &Sides, other: &Sides) -> bool {
-    let is_same = |a: &Arc<RawValue>, b: &Arc<RawValue>| Arc::ptr_eq(a, b) || a.get() == b.get();
+/// Returns whether two clusters differ in nothing that a preview reads.
+fn are_alike(one: &Sides, other: &Sides) -> bool {
+    let is_same = |(a, b): (&Work, &Work)| a.spec == b.spec && a.reported == b.reported;
     let Sides {
         old,
         new,
@@ -49,31 +21,29 @@ fn have_same_specs(one: &Sides, other: &Sides) -> bool {
         && other.error.is_none()
         && (is_offline, runs_hooks) == (&other.is_offline, &other.runs_hooks)
         && (orphaned, unreported) == (&other.orphaned, &other.unreported)
-        && (old.len(), new.len()) == (other.old.len(), other.new.len())
-        && (old.iter().zip(&other.old)).all(|(a, b)| is_same(&a.spec, &b.spec))
-        && new.iter().zip(&other.new).all(|(a, b)| is_same(a, b))
+        && (old.len(), new) == (other.old.len(), &other.new)
+        && old.iter().zip(&other.old).all(is_same)
 }
 
 /// Returns the clusters group by group, each with the sides of the first in its group.
 pub(super) fn grouped<'a>(
     clusters: impl Iterator<Item = (&'a str, &'a Sides)>,
 ) -> Vec<(&'a str, &'a Sides)> {
-    let mut groups: Vec<(&Sides, Reported, Vec<&str>)> = Vec::new();
+    let mut groups: Vec<(&Sides, Vec<&str>)> = Vec::new();
     for (name, sides) in clusters {
-        let reported = Reported::of(sides);
         let mut recent = groups.iter_mut().rev().take(RECENT_GROUPS);
-        match recent.find(|it| it.1 == reported && have_same_specs(it.0, sides)) {
-            Some(group) => group.2.push(name),
-            None => groups.push((sides, reported, vec![name])),
+        match recent.find(|it| are_alike(it.0, sides)) {
+            Some(group) => group.1.push(name),
+            None => groups.push((sides, vec![name])),
         }
     }
     (groups.into_iter())
-        .flat_map(|(sides, _, names)| names.into_iter().map(move |name| (name, sides)))
+        .flat_map(|(sides, names)| names.into_iter().map(move |name| (name, sides)))
         .collect()
 }
 
-/// A result for the last of the [groups](grouped). Keeping more would take the memory of parsed
-/// manifests for each cluster.
+/// A result for the last of the [groups](grouped). Keeping more would take its memory for each
+/// cluster.
 pub(super) struct Last<'a, T>(Option<(&'a Sides, T)>);
 
 impl<'a, T> Last<'a, T> {
@@ -93,19 +63,19 @@ mod tests {
     use serde_json::value::to_raw_value;
     use serde_json::{Value, json};
 
-    use super::super::sides::Work;
+    use super::super::sides::Reported;
+    use super::super::spec;
     use super::*;
 
     fn sides(old: u8, new: u8, status: &Value) -> Sides {
         let work = Work {
-            name: String::new(),
-            spec: to_raw_value(&old).unwrap().into(),
-            status: to_raw_value(status).ok(),
-            is_protected: false,
+            spec: spec::of(&json!(old)),
+            reported: Reported::read(to_raw_value(status).ok().as_deref()),
+            ..Work::default()
         };
         Sides {
             old: vec![work],
-            new: vec![to_raw_value(&new).unwrap().into()],
+            new: vec![spec::of(&json!(new))],
             ..Sides::default()
         }
     }

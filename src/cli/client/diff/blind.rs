@@ -14,11 +14,9 @@ use muster_ctl::error::CommandError;
 use muster_ctl::print;
 use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
-use serde_json::Value;
-use serde_json::value::{RawValue, to_raw_value};
 
 use super::plan::Plan;
-use super::sides::{manifests, parse};
+use super::spec::{Spec, manifests};
 
 pub(super) const SETS: (&str, &str) = (WORK_GROUP_NAME, "manifestworkreplicasets");
 
@@ -42,25 +40,19 @@ pub(super) async fn is_previewer(target: &Target) -> bool {
     !may(target, "get", ("", "secrets")).await && may(target, "preview", SETS).await
 }
 
-fn secrets<'a>(specs: impl IntoIterator<Item = &'a Arc<RawValue>>) -> BTreeSet<String> {
+fn secrets<'a>(specs: impl IntoIterator<Item = &'a Arc<Spec>>) -> BTreeSet<String> {
     manifests(specs)
-        .iter()
         .filter(|it| is_secret(Gvk::of(it)))
         .map(key_of)
         .collect()
 }
 
 /// Drops the `staying` Secrets from a spec, and the values of the others.
-fn omit(spec: &mut Arc<RawValue>, staying: &BTreeSet<String>) {
-    let mut value: Value = parse(Some(spec));
-    if let Some(Value::Array(all)) = value.pointer_mut("/workload/manifests") {
-        all.retain(|it| !staying.contains(&key_of(it)));
-        for secret in all.iter_mut().filter(|it| is_secret(Gvk::of(it))) {
-            *secret = without_data(secret);
-        }
-    }
-    if let Ok(raw) = to_raw_value(&value) {
-        *spec = raw.into();
+fn omit(spec: &mut Arc<Spec>, staying: &BTreeSet<String>) {
+    let all = &mut Arc::make_mut(spec).manifests;
+    all.retain(|it| !staying.contains(&key_of(it)));
+    for secret in all.iter_mut().filter(|it| is_secret(Gvk::of(it))) {
+        *secret = Arc::new(without_data(secret));
     }
 }
 
@@ -77,7 +69,7 @@ pub(super) async fn plan(
     let mut plan = Box::pin(Plan::read_from(target, objects, only, Some(&view))).await?;
     let mut unknown = BTreeSet::new();
     for sides in plan.clusters.values_mut() {
-        let staying = &secrets(sides.old.iter().map(|it| &it.spec)) & &secrets(&sides.new);
+        let staying = &secrets(sides.old_specs()) & &secrets(&sides.new);
         for spec in sides
             .old
             .iter_mut()

@@ -21,17 +21,19 @@ use muster_contract::query::carrier::{self, LABEL, Purpose};
 use muster_contract::secrets::is_secret;
 use muster_ctl::error::{CommandError, api_message};
 use muster_ctl::print;
+use muster_ctl::progress::Line;
 use muster_ctl::target::CONCURRENT_WRITES;
 use muster_ctl::target::Target;
 use muster_fleet::replicaset::owner_label;
 use muster_query::relay;
 use muster_work::keys::Keys;
-use muster_work::preview::{Manifests, Preview};
+use muster_work::preview::{Diffs, Manifests, Preview};
 use serde_json::Value;
 
 use super::alike::{Last, grouped};
 use super::plan::Plan;
-use super::sides::{Contents, Sides, manifests, parse};
+use super::sides::{Contents, Sides, parse};
+use super::spec::manifests;
 use crate::cli::client::interrupt::interruptible;
 
 /// How long a change waits for dry runs, before it goes by the manifests.
@@ -89,6 +91,7 @@ pub(super) async fn preview(
         id: format!("{:016x}", rand::random::<u64>()),
         asked: BTreeMap::new(),
         failures: BTreeMap::new(),
+        diffs: Diffs::default(),
     };
     let may_lose_data = |sides: &Sides| {
         let contents = sides.contents();
@@ -115,11 +118,15 @@ pub(super) async fn preview(
         runs.delete().await;
         asked?;
     }
-    let mut last = Last::new();
-    let previews = clusters.into_iter().map(|(cluster, sides)| {
-        let known = last.get(sides, || Known::new(sides));
-        (cluster.to_owned(), runs.compare(cluster, sides, known))
-    });
+    let (mut last, total, mut progress) = (Last::new(), clusters.len(), Line::default());
+    let previews = clusters
+        .into_iter()
+        .enumerate()
+        .map(|(done, (cluster, sides))| {
+            progress.count("comparing the clusters", done, total);
+            let known = last.get(sides, || Known::new(sides));
+            (cluster.to_owned(), runs.compare(cluster, sides, known))
+        });
     Ok(previews.collect())
 }
 
@@ -148,18 +155,19 @@ struct DryRuns<'a> {
     /// The answers of each cluster by position, as far as they have come.
     asked: BTreeMap<&'a str, Vec<Option<ManifestWorkStatus>>>,
     failures: BTreeMap<&'a str, NoAnswer>,
+    diffs: Diffs,
 }
 
 impl<'a> DryRuns<'a> {
     /// Returns the new specs to try.
     fn specs(&self, sides: &Sides) -> Vec<Value> {
         match self.scope {
-            Scope::All => sides.new.iter().map(|spec| parse(Some(spec))).collect(),
+            Scope::All => sides.new.iter().map(|spec| spec.whole()).collect(),
             Scope::Data => Vec::new(),
             Scope::Keys => {
-                let (mut spec, mut all) = (sides.spec_of_removal(), manifests(&sides.new));
-                all.retain(|it| is_secret(Gvk::of(it)) || !Keys::of([it]).is_empty());
-                spec["workload"]["manifests"] = all.into();
+                let (mut spec, all) = (sides.spec_of_removal(), manifests(&sides.new));
+                let all = all.filter(|it| is_secret(Gvk::of(it)) || !Keys::of([*it]).is_empty());
+                spec["workload"]["manifests"] = all.cloned().collect();
                 vec![spec]
             }
         }
@@ -241,7 +249,9 @@ impl<'a> DryRuns<'a> {
     async fn create(&mut self, clusters: &[(&'a str, &Sides)], max_bytes: usize) {
         let (mut bytes, mut last) = (0, Last::new());
         let clusters: Vec<_> = clusters.iter().filter(|it| it.1.error.is_none()).collect();
+        let mut progress = Line::default();
         for batch in clusters.chunks(CONCURRENT_WRITES) {
+            progress.count("asking the clusters", self.asked.len(), clusters.len());
             let mut questions = Vec::new();
             for &&(cluster, sides) in batch {
                 if sides.is_offline {
@@ -249,7 +259,7 @@ impl<'a> DryRuns<'a> {
                 } else if bytes > max_bytes {
                     self.failures.insert(cluster, NoAnswer::TooLarge);
                 } else {
-                    bytes += sides.new.iter().map(|it| it.get().len()).sum::<usize>();
+                    bytes += sides.new.iter().map(|it| it.bytes).sum::<usize>();
                     let own: &Vec<_> = last.get(sides, || {
                         self.questions(sides).into_iter().map(Arc::new).collect()
                     });
@@ -346,7 +356,7 @@ impl<'a> DryRuns<'a> {
             .estimates
             .entry(why.to_string())
             .or_insert_with_key(|text| {
-                let mut estimate = sides.estimate(sides.contents(), text);
+                let mut estimate = sides.estimate(&known.contents, text, &mut self.diffs);
                 estimate.ignores_protection = matches!(why, NoAnswer::NotUnderstood);
                 if self.plan.is_protected && !estimate.ignores_protection {
                     estimate.assume_protection();
@@ -427,7 +437,7 @@ mod tests {
         let manifest = json!({"apiVersion": "v1", "kind": "K", "metadata": {"name": "a"}});
         let spec = json!({"workload": {"manifests": [manifest]}});
         let sides = Sides {
-            new: vec![serde_json::value::to_raw_value(&spec).unwrap().into()],
+            new: vec![super::super::spec::of(&spec)],
             ..Sides::default()
         };
         let mut runs = DryRuns {
@@ -437,6 +447,7 @@ mod tests {
             id: "1".to_owned(),
             asked: BTreeMap::new(),
             failures: BTreeMap::new(),
+            diffs: Diffs::default(),
         };
 
         let clusters = ["a", "b", "c"].map(|name| (name, &sides));
@@ -444,7 +455,7 @@ mod tests {
 
         assert_eq!(runs.asked.keys().copied().collect::<Vec<_>>(), ["a", "b"]);
         let why = NoAnswer::TooLarge.to_string();
-        let estimate = sides.estimate(sides.contents(), &why);
+        let estimate = sides.estimate(&sides.contents(), &why, &mut Diffs::default());
         assert_eq!(runs.compare("c", &sides, &mut Known::new(&sides)), estimate);
     }
 }

@@ -11,7 +11,7 @@ use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 
 use super::plan::unrendered;
-use super::sides::manifests;
+use super::spec::manifests;
 use crate::cli::client::tree::after_dependencies;
 
 /// The keys of the objects that a change adds to a set, and of those that it drops.
@@ -28,8 +28,8 @@ impl Traffic {
         new: &Objects,
     ) -> Result<Self, CommandError> {
         let keys = async |objects: &Objects| {
-            let all = manifests(&Box::pin(unrendered(target, objects)).await?);
-            let all = all.iter().filter(|it| it["kind"] != "Namespace");
+            let specs = Box::pin(unrendered(target, objects)).await?;
+            let all = manifests(&specs).filter(|it| it["kind"] != "Namespace");
             Ok::<BTreeSet<_>, CommandError>(all.map(key_of).collect())
         };
         let (mut before, after) = (BTreeSet::new(), keys(new).await?);

@@ -1,39 +1,33 @@
 //! Finds what each cluster has, and what the set would give it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Namespace, Secret};
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
-use muster_api::Condition;
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_api::set_options::Hooks;
-use muster_api::work::{DeleteOption, ManifestWorkStatus, RawManifestWork};
-use muster_contract::annotations::{HOOKS_LABEL, PART_LABEL};
-use muster_contract::safeguard::{self, Safeguard};
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::fetch;
 use muster_ctl::parts;
+use muster_ctl::progress::Line;
 use muster_ctl::target::Target;
-use muster_ctl::works::Detail;
 use muster_fleet::application::Objects;
 use muster_fleet::blueprint::FirstConfigs;
 use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, Variations};
 use muster_fleet::release::{Releases, RevisionId};
 use muster_fleet::replicaset::{Progress, SetConfig, pending_removal};
 use muster_query::relay::View;
-use muster_work::protection::Policy;
-use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::existing;
 use super::selection::{self, Selections, selected};
-use super::sides::{Sides, Work, parse};
+use super::sides::{Sides, Work};
+use super::spec::{Reader, Spec};
 use crate::cli::client::pagination::list_each;
 
 /// The two sides of a diff.
@@ -118,16 +112,20 @@ impl Plan {
             Err(error) if blueprint.uses_values() => return Err(error),
             known => known.unwrap_or_default(),
         };
-        let mut clusters = existing(target, view).await?;
+        let mut reader = Reader::default();
+        let mut clusters = Box::pin(existing::read(target, view, only, &mut reader)).await?;
         let patcher: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
-        let is_wanted = |cluster: &String| only.is_empty() || only.contains(cluster);
+        let wanted: BTreeSet<_> = only.iter().collect();
+        let is_wanted = |cluster: &String| wanted.is_empty() || wanted.contains(cluster);
         let selections = selection::read(target, objects, view).await?;
-        for cluster in selection::clusters(&selections)
-            .into_iter()
-            .filter(is_wanted)
-        {
+        let mut chosen = selection::clusters(&selections);
+        chosen.retain(is_wanted);
+        let (total, mut progress) = (chosen.len(), Line::default());
+        for (done, cluster) in chosen.into_iter().enumerate() {
+            progress.count("rendering for the clusters", done, total);
             let values = known.get(&cluster).map(|(values, _)| values);
-            let render = |part| Ok(blueprint.render_part(part, &cluster, values, patcher)?.0);
+            let render =
+                |part| Ok(reader.read(blueprint.render_part(part, &cluster, values, patcher)?.0));
             let rendered = (0..=parts.len()).map(render).collect();
             let sides = clusters.entry(cluster).or_default();
             match rendered {
@@ -213,10 +211,8 @@ impl Plan {
             };
         }
         let work = |spec| Work {
-            name: String::new(),
             spec: Arc::clone(spec),
-            status: None,
-            is_protected: false,
+            ..Work::default()
         };
         let sides = |cluster: &String| Sides {
             old: before.iter().map(work).collect(),
@@ -259,7 +255,8 @@ impl Plan {
     /// Returns the plan in which the set leaves every cluster.
     async fn of_deletion(target: &Target) -> Result<Self, CommandError> {
         let known = known(target, None).await.unwrap_or_default();
-        Ok(Self::new(existing(target, None).await?, &known))
+        let clusters = Box::pin(existing::read(target, None, &[], &mut Reader::default())).await?;
+        Ok(Self::new(clusters, &known))
     }
 
     /// Makes it a plan for `--no-hooks`.
@@ -307,69 +304,6 @@ async fn executor(target: &Target) -> Option<Value> {
     ))
 }
 
-/// Notes the objects that outlive a work if its agent ignores the protection.
-fn note_orphaned(work: &RawManifestWork, sides: &mut Sides) {
-    #[derive(Default, Deserialize)]
-    #[serde(default, rename_all = "camelCase")]
-    struct Excerpt {
-        conditions: Vec<Condition>,
-        delete_option: Option<DeleteOption>,
-    }
-    let Excerpt { conditions, .. } = parse(work.status.as_deref());
-    let orphaned = || {
-        let Excerpt { delete_option, .. } = parse(work.spec.as_deref());
-        let status: ManifestWorkStatus = parse(work.status.as_deref());
-        safeguard::orphaned(delete_option.as_ref(), &status)
-    };
-    let (labels, written) = (work.labels(), Safeguard::read(work.annotations()));
-    // The agent may have yet to see the newest generation.
-    let applied = conditions::find(&conditions, names::WORK_APPLIED);
-    match applied.and_then(|it| it.observed_generation) {
-        None if written.is_some() => sides.unreported.extend(orphaned()),
-        Some(generation) if safeguard::is_ignored(labels, &conditions, generation) => {
-            sides.orphaned.get_or_insert_default().extend(orphaned());
-        }
-        _ => {}
-    }
-}
-
-/// Reads the works of the set. Equal specs share their memory.
-async fn existing(
-    target: &Target,
-    view: Option<&View>,
-) -> Result<BTreeMap<String, Sides>, CommandError> {
-    let mut clusters = BTreeMap::<_, Sides>::new();
-    let mut last = HashMap::<_, Arc<RawValue>>::new();
-    let each = |work: RawManifestWork| {
-        let (name, cluster) = (work.name_any(), work.namespace().unwrap_or_default());
-        let is_first = !work.labels().contains_key(PART_LABEL);
-        let is_protected = Policy::of(work.labels()).is_on();
-        let hooks = work.labels().get(HOOKS_LABEL);
-        let runs_hooks = hooks.is_some_and(|it| it == Hooks::Helm.as_str());
-        let Some(spec) = work.spec.as_deref() else {
-            return;
-        };
-        let same = last.get(&name).filter(|it| it.get() == spec.get()).cloned();
-        let spec = same.unwrap_or_else(|| spec.to_owned().into());
-        last.insert(name.clone(), Arc::clone(&spec));
-        let sides = clusters.entry(cluster).or_default();
-        sides.runs_hooks |= runs_hooks;
-        note_orphaned(&work, sides);
-        let status = work.status.filter(|_| is_first);
-        sides.old.push(Work {
-            name,
-            spec,
-            status,
-            is_protected,
-        });
-    };
-    match view {
-        Some(view) => view.works.iter().map(|it| view.whole(it)).for_each(each),
-        None => target.works(Detail::Whole, each).await?,
-    }
-    Ok(clusters)
-}
-
 async fn known(target: &Target, view: Option<&View>) -> Result<Known, CommandError> {
     let mut known = Known::new();
     let api: Api<ManagedCluster> = Api::all(target.access.client.clone());
@@ -398,14 +332,15 @@ async fn known(target: &Target, view: Option<&View>) -> Result<Known, CommandErr
 pub(super) async fn unrendered(
     target: &Target,
     objects: &Objects,
-) -> Result<Vec<Arc<RawValue>>, CommandError> {
+) -> Result<Vec<Arc<Spec>>, CommandError> {
     let config = SetConfig::of(&objects.set).map_err(|error| target.refused(error))?;
     let mut specs = vec![Arc::clone(config.blueprint.template())];
     for part in contents(target, objects, &config.blueprint.variations().parts).await? {
         let spec = serde_json::value::to_raw_value(&json!({"workload": part}));
         specs.push(spec.map_err(|error| target.refused(error))?.into());
     }
-    Ok(specs)
+    let mut reader = Reader::default();
+    Ok(specs.into_iter().map(|it| reader.read(it)).collect())
 }
 
 /// Returns the clusters in the decisions of a set's placements.

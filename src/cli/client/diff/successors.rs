@@ -15,14 +15,13 @@ use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use muster_work::preview::Preview;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::plan::{Plan, decided, unrendered};
-use super::sides::manifests;
+use super::spec::{Spec, manifests};
 use crate::cli::client::pagination::list_each;
 
 /// The specs of a set, by cluster.
-pub(super) type Specs = BTreeMap<String, Vec<Arc<RawValue>>>;
+pub(super) type Specs = BTreeMap<String, Vec<Arc<Spec>>>;
 
 /// Keeps the objects that leave a set, and that another `set` is about to get with these specs.
 pub(super) fn hand_over(
@@ -36,7 +35,6 @@ pub(super) fn hand_over(
         let keys: &Vec<_> = (known.entry(specs.iter().map(Arc::as_ptr).collect::<Vec<_>>()))
             .or_insert_with(|| {
                 manifests(specs)
-                    .iter()
                     .flat_map(keys_of)
                     .filter(|it| leaves(it))
                     .collect()
@@ -77,9 +75,8 @@ pub(super) async fn keep_planned(
     planned: &[Planned],
 ) {
     let id = |it: &Target| format!("{}/{}", it.access.namespace, it.name);
-    let all_keys = |specs: &[Arc<RawValue>]| -> Vec<String> {
-        manifests(specs).iter().flat_map(keys_of).collect()
-    };
+    let all_keys =
+        |specs: &[Arc<Spec>]| -> Vec<String> { manifests(specs).flat_map(keys_of).collect() };
     for Planned {
         target: other,
         objects,
@@ -145,8 +142,8 @@ async fn keep_for(
         parts: Vec::new(),
         secrets: Vec::new(),
     };
-    let all = manifests(&unrendered(target, &objects).await?);
-    let mut keys: Vec<_> = all.iter().flat_map(keys_of).collect();
+    let specs = unrendered(target, &objects).await?;
+    let mut keys: Vec<_> = manifests(&specs).flat_map(keys_of).collect();
     keys.retain(|key| previews.values().any(|it| it.data.contains(key)));
     if keys.is_empty() {
         return Ok(());

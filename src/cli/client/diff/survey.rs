@@ -27,7 +27,8 @@ use super::other_agents::{
 };
 use super::plan::{Plan, unrendered};
 use super::selection::selected;
-use super::sides::{Sides, manifests, parse};
+use super::sides::{Sides, parse};
+use super::spec::manifests;
 
 /// OCM's agent looks at objects every ten seconds.
 const FULL_ANSWER: Duration = Duration::from_secs(30);
@@ -55,9 +56,9 @@ pub(in crate::cli::client) async fn refuse_takeovers(
     let old = old.filter(|it| failure_of(it).is_none());
     if let Some(old) = old.filter(|it| it.spec.placement_refs == new.set.spec.placement_refs) {
         let keys = async |objects| {
-            let all = manifests(&unrendered(target, objects).await.ok()?);
-            let all = Some(all).filter(|it| !it.iter().any(is_upgrade_hook))?;
-            Some(all.iter().map(key_of).collect::<BTreeSet<_>>())
+            let specs = unrendered(target, objects).await.ok()?;
+            let specs = Some(specs).filter(|it| !manifests(it).any(is_upgrade_hook))?;
+            Some(manifests(&specs).map(key_of).collect::<BTreeSet<_>>())
         };
         let old = Objects::from(old.clone());
         if (keys(new).await.zip(keys(&old).await)).is_some_and(|it| it.0.is_subset(&it.1)) {
@@ -73,8 +74,8 @@ pub(in crate::cli::client) async fn refuse_takeovers(
     let present = Box::pin(agents.among(client, &others)).await;
     if present.len() < others.len() {
         // The refusal of a hook rests on the set's own works, and needs no answer.
-        let all = manifests(&Box::pin(unrendered(target, new)).await?);
-        if !all.iter().any(is_upgrade_hook) {
+        let specs = Box::pin(unrendered(target, new)).await?;
+        if !manifests(&specs).any(is_upgrade_hook) {
             others.retain(|it| present.contains(it));
         }
     }
@@ -105,10 +106,7 @@ fn hook_blocker(sides: &Sides) -> Option<String> {
     if !is_changed || !sides.runs_hooks {
         return None;
     }
-    let new = manifests(&sides.new);
-    let hook = new
-        .iter()
-        .find(|it| is_upgrade_hook(it) && it["kind"] == "Job")?;
+    let hook = manifests(&sides.new).find(|it| is_upgrade_hook(it) && it["kind"] == "Job")?;
     Some(format!(
         "the agent cannot run the hook {}; replace the agent with muster's, or render the chart \
          with --no-hooks",
@@ -124,11 +122,9 @@ async fn blocker(
     is_protected: bool,
     takes_over: bool,
 ) -> Option<String> {
-    let old = manifests(sides.old.iter().map(|it| &it.spec));
-    let old: BTreeSet<_> = old.iter().map(key_of).collect();
-    let new = manifests(&sides.new);
+    let old: BTreeSet<_> = manifests(sides.old_specs()).map(key_of).collect();
     let is_added = |it: &&Value| survey::includes(it) && !old.contains(&key_of(it));
-    let added: Vec<_> = new.iter().filter(is_added).collect();
+    let added: Vec<_> = manifests(&sides.new).filter(is_added).collect();
     if added.is_empty() {
         return None;
     }
@@ -147,7 +143,7 @@ async fn blocker(
     } else {
         FIRST_ANSWER
     };
-    let (mut found, whole): (_, Vec<_>) = (Vec::new(), new.iter().collect());
+    let (mut found, whole): (_, Vec<_>) = (Vec::new(), manifests(&sides.new).collect());
     for manifests in added.chunks(survey::OBJECTS_PER_WORK) {
         match ask(target, cluster, &survey::spec(manifests, &whole), timeout).await {
             Answer::Existing(all) => found.extend(all),
