@@ -2,6 +2,7 @@
 //!
 //! `figures results` updates them, and `figures results check` fails if that would change them.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
 
@@ -39,7 +40,7 @@ const BYTES: [(&str, &str); 3] = [
     ("An idle day", "an idle day"),
 ];
 /// The benches on the page for users, in its order. The others are on the page for contributors.
-const FOR_USERS: [&str; 3] = ["connected", "wire", "versus"];
+const FOR_USERS: [&str; 4] = ["platform", "connected", "wire", "versus"];
 /// Figures with these words stay in the file: the page has the largest size, and the growth.
 const DETAILS: [&str; 14] = [
     ", 100 clusters over",
@@ -83,6 +84,7 @@ struct Figure {
 struct Params {
     /// Date, commit and machine.
     run: String,
+    cpu_s: Option<f64>,
     spread: Option<[f64; 2]>,
     baseline_spread: Option<[f64; 2]>,
 }
@@ -205,6 +207,44 @@ fn sizing(figures: &[Figure]) -> Result<String> {
     Ok(text + "\n")
 }
 
+/// Returns a table with a column for each setup, which follows the last comma before a digit in a name.
+fn by_setup(figures: &[Figure]) -> Result<String> {
+    let (mut rows, mut setups, mut cells) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for figure in figures {
+        let name = figure.name.as_str();
+        let is_setup = |at: &usize| name[at + 2..].starts_with(|it: char| it.is_ascii_digit());
+        let at = name.rmatch_indices(", ").map(|it| it.0).find(is_setup);
+        let at = at.with_context(|| format!("{name:?} names no setup"))?;
+        let (row, setup) = (&name[..at], &name[at + 2..]);
+        for (all, new) in [(&mut rows, row), (&mut setups, setup)] {
+            if !all.contains(&new) {
+                all.push(new);
+            }
+        }
+        let mut cell = figure.amount(figure.value, None);
+        if let Some(cpu) = figure.params.cpu_s {
+            write!(cell, " ({cpu:.1} s of CPU)")?;
+        } else if figure.baseline.is_some() {
+            write!(cell, " ({})", figure.baseline())?;
+        }
+        cells.insert((row, setup), cell);
+    }
+    let mut text = format!("| Figure | {} |\n", setups.join(" | "));
+    writeln!(text, "|---|{}", "---|".repeat(setups.len()))?;
+    for row in rows {
+        write!(text, "| {row} |")?;
+        for setup in &setups {
+            write!(
+                text,
+                " {} |",
+                cells.get(&(row, *setup)).map_or("", String::as_str)
+            )?;
+        }
+        text.push('\n');
+    }
+    Ok(text)
+}
+
 /// Returns a table for each bench. The file is sorted by bench.
 fn tables(all: &[Figure], for_users: bool) -> Result<String> {
     let place = |it: &[Figure]| FOR_USERS.iter().position(|name| it[0].bench == *name);
@@ -216,6 +256,10 @@ fn tables(all: &[Figure], for_users: bool) -> Result<String> {
         let Figure { bench, params, .. } = &figures[0];
         let gap = if text.is_empty() { "" } else { "\n" };
         writeln!(text, "{gap}### {bench}\n\nRecorded on {}.\n", params.run)?;
+        if bench == "platform" {
+            text += &by_setup(figures)?;
+            continue;
+        }
         if bench == "scale" {
             text += &sizing(all)?;
         }
