@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::images::images;
 
-/// The rules of a small application are most of its spec. The hub counts on it being shared all the same.
+/// The rules of a small application are most of its spec. The hub still counts on it being shared.
 const SMALL_BYTES: usize = 256 << 10;
 
 /// Returns the outline of a spec, which is compact JSON. There is none if the spec is invalid, or if
