@@ -124,9 +124,9 @@ impl Plan {
         for (done, cluster) in chosen.into_iter().enumerate() {
             progress.count("rendering for the clusters", done, total);
             let values = known.get(&cluster).map(|(values, _)| values);
-            let render =
+            let spec_of =
                 |part| Ok(reader.read(blueprint.render_part(part, &cluster, values, patcher)?.0));
-            let rendered = (0..=parts.len()).map(render).collect();
+            let rendered = (0..=parts.len()).map(spec_of).collect();
             let sides = clusters.entry(cluster).or_default();
             match rendered {
                 Ok(specs) => sides.new = specs,
