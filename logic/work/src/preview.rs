@@ -117,7 +117,7 @@ pub struct Manifests(Vec<(String, Arc<Value>)>);
 #[derive(Debug, Default)]
 pub struct Diffs(BTreeMap<String, Compared>);
 
-/// The manifest before and after, and their diff.
+/// The old manifest, the new one, and their diff.
 type Compared = (Option<Arc<Value>>, Arc<Value>, Diff);
 
 impl Diffs {
